@@ -36,6 +36,7 @@ fn tenant(status: TenantStatus) -> TenantRecord {
         max_results_per_query: Some(5),
         max_batch_size: Some(6),
         max_query_cost: Some(1.0),
+        max_tokens_per_hour: None,
     };
     TenantRecord {
         id: status.name().into(),
@@ -88,6 +89,24 @@ pub(crate) fn checkpoint() -> AccessCheckpoint {
         seq: 7,
         keys: [Role::Admin, Role::Read, Role::Write].map(key).into(),
         tenants: statuses.map(tenant).into(),
+    }
+}
+
+fn tenant_with_tokens() -> TenantRecord {
+    let mut tenant = tenant(TenantStatus::Active);
+    tenant.quotas.max_tokens_per_hour = Some(7);
+    tenant
+}
+
+pub(crate) fn entry_with_tokens() -> AccessEntry {
+    entry("set_quotas", AccessChange::PutTenant(tenant_with_tokens()))
+}
+
+pub(crate) fn checkpoint_with_tokens() -> AccessCheckpoint {
+    AccessCheckpoint {
+        seq: 8,
+        keys: Vec::new(),
+        tenants: vec![tenant_with_tokens(), tenant(TenantStatus::ReadOnly)],
     }
 }
 

@@ -97,6 +97,16 @@ pub(crate) const GOLDENS: &[Golden] = &[
         |bytes| Ok(access::checkpoint() == decode("checkpoint", bytes)?),
     ),
     enveloped(
+        "access-tokens",
+        || record::encode(&access::entry_with_tokens()),
+        |bytes| Ok(access::entry_with_tokens() == decode("access-tokens", bytes)?),
+    ),
+    enveloped(
+        "checkpoint-tokens",
+        || record::encode(&access::checkpoint_with_tokens()),
+        |bytes| Ok(access::checkpoint_with_tokens() == decode("checkpoint-tokens", bytes)?),
+    ),
+    enveloped(
         "creator-max",
         || record::encode(&access::creator(NamespaceLimit::Max(10))),
         |bytes| Ok(access::creator(NamespaceLimit::Max(10)) == decode("creator-max", bytes)?),

@@ -164,7 +164,7 @@ impl Directory {
             .filter_map(|id| self.tenants.get(id))
     }
 
-    /// Whether a tenant limits its rate or its concurrent queries.
+    /// Whether a tenant limits its rate, its concurrent queries or its tokens.
     pub fn has_shared_quotas(&self) -> bool {
         self.n_shared_quotas > 0
     }
@@ -204,6 +204,7 @@ fn digest_prefix(digest: &str) -> &str {
 fn has_shared_quota(tenant: &TenantRecord) -> bool {
     tenant.quotas.max_requests_per_second.is_some()
         || tenant.quotas.max_concurrent_queries.is_some()
+        || tenant.quotas.max_tokens_per_hour.is_some()
 }
 
 fn range_after(after_name: Option<&str>) -> (Bound<&str>, Bound<&str>) {

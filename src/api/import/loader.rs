@@ -20,6 +20,7 @@ use crate::files::numbers::RowNumbers;
 use crate::files::{Failure, Piece};
 use crate::tenancy::existing;
 use crate::types::document::{Document, WriteBatch};
+use crate::types::quota::exceeds_whole_quota;
 use crate::types::{NamespaceSchema, WalSeq, limits};
 use crate::wire::byte_stream::ByteStream;
 use crate::wire::idempotency::{check_key, short_digest};
@@ -212,10 +213,12 @@ impl Loader<'_> {
                     places.drain(..n_rows);
                     self.n_accepted_rows += n_rows;
                 }
-                Err(error)
-                    if error.kind() == ErrorKind::TooLarge && n_rows > limits::WIDE_BATCH_ROWS =>
-                {
-                    rows_max = limits::WIDE_BATCH_ROWS;
+                Err(error) if needs_fewer_rows(&error) && n_rows > 1 => {
+                    rows_max = if n_rows > limits::WIDE_BATCH_ROWS {
+                        limits::WIDE_BATCH_ROWS
+                    } else {
+                        n_rows.div_ceil(2)
+                    };
                 }
                 Err(error) => {
                     let row = error.row();
@@ -224,12 +227,13 @@ impl Loader<'_> {
                     };
                     n_rejected += 1;
                     if n_rejected > SMALL_BATCH_AFTER_REJECTIONS {
-                        rows_max = SMALL_BATCH_ROWS;
+                        rows_max = rows_max.min(SMALL_BATCH_ROWS);
                     }
                     documents.remove(row);
                     places.remove(row);
                     let line = batch_places[row] % (1 << LINE_BITS);
-                    self.reject_row(row_failure(&error, row, line))?;
+                    let rejection = self.reject_row(row_failure(&error, row, line));
+                    rejection.map_err(|rejection| with_model_code(rejection, &error))?;
                 }
             }
         }
@@ -318,6 +322,24 @@ impl Loader<'_> {
             self.report.seq = self.report.seq.max(commit.seq);
         }
     }
+}
+
+/// Whether a batch was refused for its size: its memory, or its tokens.
+fn needs_fewer_rows(error: &Error) -> bool {
+    error.kind() == ErrorKind::TooLarge || exceeds_whole_quota(error)
+}
+
+/// Keeps the code of a model's refusal in the error that names its line.
+fn with_model_code(rejection: Error, cause: &Error) -> Error {
+    if cause.code() != Code::ModelRefused {
+        return rejection;
+    }
+    let error = Error::new(cause.kind(), cause.code(), rejection.message());
+    rejection
+        .facts()
+        .iter()
+        .cloned()
+        .fold(error, Error::with_fact)
 }
 
 /// The place of each row: its line, and above [`LINE_BITS`] its position among the rows of that line. A JSON array may be a single

@@ -144,6 +144,11 @@ impl Service {
         self.engine().ready()
     }
 
+    /// Checks that the node's local models are running. Errors: `Unavailable`, with the cause.
+    pub fn check_models(&self) -> Result<()> {
+        self.engine().check_models()
+    }
+
     /// Waits until the node begins to shut down. Cancel safe.
     pub async fn draining(&self) {
         self.engine().draining().await;

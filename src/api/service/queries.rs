@@ -5,6 +5,7 @@ use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::Estimate;
 use crate::error::{Code, Error, Result};
+use crate::query::embed::has_texts;
 use crate::query::reply::{Coverage, QueryResponse, Row, SubqueryResult};
 use crate::query::request::{Query, QueryRequest};
 use crate::query::rerank::Rerank;
@@ -119,9 +120,15 @@ impl Tenant {
         }
         request.policy = self.policy();
         let (engine, name) = (self.engine(), self.name());
-        let response = match rerank {
-            None => engine.query(name, request).await,
-            Some(rerank) => engine.query_reranked(name, request, rerank).await,
+        let response = if rerank.is_some() || has_texts(request) {
+            let mut vectors = std::mem::take(&mut *self.query_vectors().lock());
+            let response = engine
+                .query_with_models(name, request, rerank, &mut vectors)
+                .await;
+            *self.query_vectors().lock() = vectors;
+            response
+        } else {
+            engine.query(name, request).await
         };
         match request.policy {
             Some(_) => redact(response),

@@ -13,6 +13,7 @@ use super::payload::{Body, Payload};
 use crate::ThreadSafe;
 use crate::engine::{Engine, with_creation_guard};
 use crate::error::Result;
+use crate::query::embed::QueryVectors;
 use crate::runtime::CpuShare;
 use crate::tenancy::QueryPermit;
 use crate::types::NamespaceName;
@@ -33,6 +34,8 @@ struct Admission {
     action: Action,
     terms: Mutex<Terms>,
     share: CpuShare,
+    /// The vectors of the last query's texts, for the later pages of a feed.
+    query_vectors: Mutex<QueryVectors>,
 }
 
 /// The terms of a request, which `Tenant::confirm` renews.
@@ -81,6 +84,7 @@ impl Caller {
                 _late_permit: None,
             }),
             share: self.service().tenancy().fairness.share(share_key, now_ms),
+            query_vectors: Mutex::default(),
         })))
     }
 }
@@ -141,6 +145,10 @@ impl Tenant {
 
     pub(super) fn terms(&self) -> &Mutex<Terms> {
         &self.0.terms
+    }
+
+    pub(super) fn query_vectors(&self) -> &Mutex<QueryVectors> {
+        &self.0.query_vectors
     }
 
     /// The quotas, as of the last `confirm`.

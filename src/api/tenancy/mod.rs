@@ -1,7 +1,7 @@
 //! Tenants: the status, quotas and usage of namespaces, and the background work that keeps them in step over all servers.
 //!
 //! Owns: rate and concurrency limits, limits on new namespaces, usage records, deferred deletion. The engine enforces the quotas of
-//! size. Must not know: HTTP routes, status codes. Read [`Tenancy`] first, then `admission.rs`.
+//! size and tokens. Must not know: HTTP routes, status codes. Read [`Tenancy`] first, then `admission.rs`.
 
 mod admin;
 mod admission;
@@ -28,7 +28,7 @@ use crate::error::Result;
 use crate::format::access::TenantStatus;
 use crate::runtime::Fairness;
 use crate::types::NamespaceName;
-use crate::types::quota::Quotas;
+use crate::types::quota::{Quotas, ServerCount};
 
 pub use self::admin::{TenantStats, Totals, existing};
 pub use self::admission::{
@@ -52,7 +52,7 @@ pub struct Tenancy {
     engine: Engine,
     terms: Arc<Terms>,
     limiter: Arc<Mutex<Limiter>>,
-    servers: Servers,
+    servers: Arc<Servers>,
     usage: UsageStore,
     creators: Creators,
     default_max_namespaces: Option<u64>,
@@ -67,6 +67,7 @@ pub struct Tenancy {
 struct Terms {
     log: Arc<AccessLog>,
     default: Quotas,
+    servers: Arc<Servers>,
 }
 
 impl Terms {
@@ -84,6 +85,10 @@ impl QuotaSource for Terms {
     fn quotas(&self, name: &NamespaceName) -> Quotas {
         self.lookup(name).1
     }
+
+    fn servers(&self) -> ServerCount {
+        self.servers.count()
+    }
 }
 
 impl Tenancy {
@@ -94,9 +99,11 @@ impl Tenancy {
             Arc::clone(engine.clock()),
             Arc::clone(engine.entropy()),
         ));
+        let servers = Arc::new(Servers::new(engine, settings.quota.servers));
         let terms = Arc::new(Terms {
             log: Arc::clone(&log),
             default: settings.quota.default_tier.quotas(),
+            servers: Arc::clone(&servers),
         });
         engine.set_quotas(Arc::clone(&terms) as _);
         if settings.usage.flush_secs > 0 {
@@ -110,7 +117,7 @@ impl Tenancy {
             engine: engine.clone(),
             terms,
             limiter: Arc::default(),
-            servers: Servers::new(engine, settings.quota.servers),
+            servers,
             usage: UsageStore::new(engine),
             creators: Creators(Arc::clone(engine.bucket())),
             default_max_namespaces: settings.quota.default_tier.max_namespaces(),

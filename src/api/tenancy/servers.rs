@@ -10,6 +10,7 @@ use crate::engine::Engine;
 use crate::error::Result;
 use crate::format::usage::{SERVERS, server_key};
 use crate::store::Bucket;
+use crate::types::quota::ServerCount;
 use crate::types::{Entropy, NamespaceName};
 
 /// Interval between calls of `tick`, milliseconds. Some stores accept only one write a second for a key.
@@ -51,6 +52,16 @@ impl Servers {
             n_running
         } else {
             n_sharing
+        }
+    }
+
+    /// The servers that are running, or the fixed count.
+    pub(super) fn count(&self) -> ServerCount {
+        let count = self.count.load(Ordering::Relaxed);
+        if self.is_count_fixed {
+            ServerCount::Fixed(count)
+        } else {
+            ServerCount::Running(count)
         }
     }
 

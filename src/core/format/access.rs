@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::frame::ObjectKind;
+use super::frame::{self, ObjectKind};
 use super::record::Record;
 use crate::types::quota::Quotas;
 use crate::types::{NamespaceName, Timestamp};
@@ -146,6 +146,14 @@ pub struct TenantRecord {
     pub quotas: Quotas,
 }
 
+impl TenantRecord {
+    /// The format level that a reader must know.
+    pub fn level(&self) -> u16 {
+        let quota = self.quotas.max_tokens_per_hour;
+        quota.map_or(frame::LEVEL, |_| Quotas::TOKENS_LEVEL)
+    }
+}
+
 /// A change to the keys or tenants.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -231,8 +239,20 @@ impl Record for CreatorRecord {
 
 impl Record for AccessEntry {
     const KIND: ObjectKind = ObjectKind::AccessEntry;
+
+    fn level(&self) -> u16 {
+        match &self.change {
+            AccessChange::PutTenant(tenant) => tenant.level(),
+            _ => frame::LEVEL,
+        }
+    }
 }
 
 impl Record for AccessCheckpoint {
     const KIND: ObjectKind = ObjectKind::AccessCheckpoint;
+
+    fn level(&self) -> u16 {
+        let levels = self.tenants.iter().map(TenantRecord::level);
+        levels.max().unwrap_or(frame::LEVEL)
+    }
 }

@@ -40,6 +40,51 @@ pub struct BoundEmbed {
     pub dims: u32,
 }
 
+impl BoundEmbed {
+    /// Whether both compare the same vector with the same attribute.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        let has_same_model = match (&self.model, &other.model) {
+            (QueryModel::Schema(own), QueryModel::Schema(other)) => own.is_equivalent(other),
+            (own, other) => own.name() == other.name(),
+        };
+        has_same_model
+            && (&self.text, &self.attribute, self.dims)
+                == (&other.text, &other.attribute, other.dims)
+    }
+}
+
+impl QueryModel {
+    fn name(&self) -> &str {
+        match self {
+            Self::Schema(embedding) => &embedding.model,
+            Self::Named(name) => name,
+        }
+    }
+}
+
+/// The vectors of a request's texts. Kept between its runs, they spare each page of a feed its calls.
+#[derive(Debug, Default)]
+pub struct QueryVectors(Vec<(BoundEmbed, RawValue)>);
+
+impl QueryVectors {
+    /// The vector of a text.
+    pub fn get(&self, text: &BoundEmbed) -> Option<&RawValue> {
+        let entry = self.0.iter().find(|(other, _)| other.is_equivalent(text));
+        entry.map(|(_, vector)| vector)
+    }
+
+    /// Adds the vector of a text that has none.
+    pub fn insert(&mut self, text: BoundEmbed, vector: RawValue) {
+        self.0.push((text, vector));
+    }
+
+    /// Forgets the vectors of all other texts.
+    pub fn retain(&mut self, texts: &[BoundEmbed]) {
+        self.0
+            .retain(|(known, _)| texts.iter().any(|text| text.is_equivalent(known)));
+    }
+}
+
 impl Embed {
     /// Stands for the embedding of `text` by the model in the schema. The query may then name the text attribute or its vector.
     pub fn new(text: &str) -> Self {

@@ -70,6 +70,9 @@ impl Background {
         options: BackgroundOptions,
         loading: ModelLoading,
     ) -> Self {
+        if loading == ModelLoading::AtStart {
+            engine.shared.models.require_all();
+        }
         let (stop, tasks) = (Shutdown::new(), Tasks::default());
         let (maintained, stopped) = (engine.clone(), stop.clone());
         tasks.spawn(async move {

@@ -118,7 +118,10 @@ impl Catalog {
             let (vacancy, point) =
                 future::join(self.vacancy(target), branch_point(source, snapshot)).await;
             let ((checkpoint, snapshot), vacancy) = (point?, vacancy?);
-            self.shared.quotas.check(target, &checkpoint)?;
+            let footprint = source.checkpoint_footprint(&checkpoint, target).await?;
+            self.shared
+                .quotas
+                .check(target, (&checkpoint.schema, footprint))?;
             let fork = self.begin_fork(vacancy, Some(source.id())).await?;
             let parent = Parent {
                 namespace: source.id(),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use super::Engine;
+use super::requests::Committer;
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
@@ -17,7 +18,7 @@ use crate::runtime::clock::sleep_ms;
 use crate::telemetry::Span;
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::write::{self, Run, RunBuffer};
+use crate::write::{self, PaidVectors, Run, RunBuffer};
 
 /// Time for which a logged write is retried, milliseconds: flushes make room within seconds.
 const RETRY_TIMEOUT_MS: u64 = 120_000;
@@ -33,6 +34,7 @@ pub struct BulkLoad {
     /// The run that is being written while the next one fills.
     pending_commit: Option<PendingCommit>,
     commits: Vec<WriteOutcome>,
+    paid_vectors: PaidVectors,
 }
 
 #[derive(Debug)]
@@ -57,6 +59,7 @@ impl BulkLoad {
             buffer: RunBuffer::new(Arc::clone(&engine.shared), name.clone()),
             pending_commit: None,
             commits: Vec::new(),
+            paid_vectors: PaidVectors::default(),
         }
     }
 
@@ -72,8 +75,10 @@ impl BulkLoad {
 
     /// Validates a batch, and buffers or commits it.
     ///
-    /// Errors: `InvalidRequest` with `Fact::Row`, or `TooLarge`, for this batch, after which the load can continue; otherwise as
-    /// [`Engine::write`], possibly for an earlier batch. Cancellation ends the load with a prefix of its batches written.
+    /// Errors: `InvalidRequest` with `Fact::Row`, `TooLarge`, or the quota of tokens, for this batch, after which the load can
+    /// continue; otherwise as [`Engine::write`], possibly for an earlier batch.
+    ///
+    /// Cancellation ends the load with a prefix of its batches written.
     #[boxed]
     pub async fn write(
         &mut self,
@@ -83,7 +88,8 @@ impl BulkLoad {
         if !self.try_buffer(batch, key).await? {
             self.flush().await?;
             self.buffer.resume_compaction();
-            let outcome = commit_to_log(&self.engine, &self.name, batch, key).await?;
+            let outcome =
+                commit_to_log(&self.engine, &self.name, batch, key, &self.paid_vectors).await?;
             self.buffer.record_logged(outcome.bytes_written);
             self.commits.push(outcome);
         }
@@ -101,6 +107,7 @@ impl BulkLoad {
     ///
     /// Errors and cancellation: as [`Self::write`].
     pub async fn idle(&mut self, ready: impl Future + Send) -> Result<()> {
+        self.paid_vectors.clear();
         if self.buffer.detect_stall(ready).await {
             self.flush().await?;
             self.buffer.resume_compaction();
@@ -120,7 +127,12 @@ impl BulkLoad {
         let Some(namespace) = self.engine.catalog.get(&self.name) else {
             return Ok(false);
         };
-        let Some(pending_batch) = self.buffer.bind(&namespace, batch, key).await? else {
+        let pending_batch = match self.buffer.bind(&namespace, batch, key).await {
+            // There is no memory for it now, which a commit to the log waits out.
+            Err(error) if error.kind() == ErrorKind::Unavailable => None,
+            outcome => outcome?,
+        };
+        let Some(pending_batch) = pending_batch else {
             return Ok(false);
         };
         if !self.buffer.fits(&pending_batch) {
@@ -211,7 +223,9 @@ async fn write_run(
                 .compute
                 .run(move || run.upserts(index))
                 .await?;
-            commits.push(commit_to_log(engine, name, &upserts, batch.key).await?);
+            commits.push(
+                commit_to_log(engine, name, &upserts, batch.key, &PaidVectors::default()).await?,
+            );
         }
         Ok::<_, Error>(())
     };
@@ -239,11 +253,21 @@ async fn commit_to_log(
     name: &NamespaceName,
     batch: &WriteBatch,
     key: Option<IdempotencyKey>,
+    paid_vectors: &PaidVectors,
 ) -> Result<WriteOutcome> {
     let clock = &engine.shared.clock;
     let deadline_ms = clock.monotonic_ms() + RETRY_TIMEOUT_MS;
     loop {
-        let error = match engine.write(name, batch.clone(), key).await {
+        let error = match engine
+            .write_by(
+                Committer::ThisServer,
+                name,
+                batch.clone(),
+                key,
+                paid_vectors,
+            )
+            .await
+        {
             Ok(outcome) => return Ok(outcome),
             Err(error) => error,
         };

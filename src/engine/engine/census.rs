@@ -12,6 +12,7 @@ use super::Engine;
 use crate::boxed;
 use crate::error::Result;
 use crate::format::path;
+use crate::namespace::Sizing;
 use crate::query::request::Consistency;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::usage::{Inventory, Usage};
@@ -135,7 +136,7 @@ impl Engine {
                 .is_some()
             {
                 footprint = namespace
-                    .footprint(&namespace.view())
+                    .footprint_by(Sizing::Estimate, &namespace.view())
                     .await
                     .unwrap_or(footprint);
             }
@@ -202,7 +203,7 @@ impl Engine {
             self.census.forget(&name);
             return Ok(0);
         };
-        let footprint = namespace.footprint(&view).await?;
+        let footprint = namespace.footprint_by(Sizing::Estimate, &view).await?;
         let slots = self
             .shared
             .bucket

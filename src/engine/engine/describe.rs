@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use crate::models::ModelState;
 use crate::namespace::Compaction;
 use crate::types::quota::Footprint;
 use crate::types::settings::Settings;
@@ -141,6 +142,8 @@ pub struct Health {
     pub quarantined_objects: u64,
     /// Namespaces whose last read on this server failed, each with the offending object.
     pub unreadable_namespaces: Vec<(NamespaceName, String)>,
+    /// The state of each local model.
+    pub models: Vec<(String, ModelState)>,
 }
 
 impl Stats {

@@ -6,9 +6,10 @@ use super::Engine;
 use crate::boxed;
 use crate::error::Result;
 use crate::lsm::{LoadJob, Segment};
+use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::types::{NamespaceName, NamespaceSchema};
 use crate::write::distributed::{self, SegmentWriter};
+use crate::write::growth;
 
 impl Engine {
     /// Gives a namespace the schema that a write of `sample` would, and creates it if needed. Stores no document.
@@ -16,9 +17,19 @@ impl Engine {
     /// Errors: as [`write`](Self::write).
     #[boxed]
     pub async fn declare_load(&self, name: &NamespaceName, sample: WriteBatch) -> Result<()> {
-        if self.catalog.find(name).await?.is_none() {
+        let namespace = self.catalog.find(name).await?;
+        let schema = namespace.as_ref().map_or_else(Arc::default, |namespace| {
+            Arc::clone(&namespace.view().schema)
+        });
+        // The sample is only bound, so its columns exist once.
+        let _memory = self
+            .shared
+            .growth
+            .reserve(name, growth::added_bytes(&schema, &sample))
+            .await?;
+        if namespace.is_none() {
             // An invalid sample creates nothing.
-            distributed::bind_sample(&self.shared, name, &NamespaceSchema::default(), &sample)?;
+            distributed::bind_sample(&self.shared, name, &schema, &sample)?;
             self.catalog.find_or_create(name).await?;
         }
         let sample = Arc::new(sample);

@@ -3,7 +3,9 @@
 use super::Engine;
 use super::describe::Health;
 use crate::boxed;
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
+use crate::models::ModelState;
 use crate::telemetry::metrics::usage::Usage;
 
 impl Engine {
@@ -25,6 +27,7 @@ impl Engine {
         let gauges = &self.shared.metrics.namespace;
         let wal = &self.shared.metrics.wal;
         let usages = self.inventory().usages;
+        let models = self.shared.models.states();
         Health {
             segments: usages.iter().map(|usage| usage.segments).sum(),
             wal_bytes: usages.iter().map(|usage| usage.wal_bytes).sum(),
@@ -42,6 +45,23 @@ impl Engine {
             divergence_alarms: wal.divergence_alarms_total.get(),
             quarantined_objects: self.shared.quarantine.objects(),
             unreadable_namespaces: self.shared.unreadable_namespaces.entries(),
+            models: models
+                .map(|(name, state)| (name.to_owned(), state))
+                .collect(),
         }
+    }
+
+    /// Checks that the local models which this node loads at its start are running. Errors: `Unavailable`, with the cause.
+    pub fn check_models(&self) -> Result<()> {
+        let message = match self.shared.models.first_unready() {
+            None => return Ok(()),
+            Some((_, ModelState::Failed(message))) => message,
+            Some((name, _)) => format!("model `{name}` is being loaded"),
+        };
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            Code::ModelUnavailable,
+            message,
+        ))
     }
 }

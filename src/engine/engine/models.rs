@@ -9,24 +9,26 @@ use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Error, Result};
 use crate::format::usage::Usage;
-use crate::lsm::state::Lifecycle;
-use crate::models::{ModelMeter, TextRole};
-use crate::namespace::not_found;
-use crate::query::embed::{self, BoundEmbed, Embed, QueryModel};
+use crate::models::{Model, ModelMeter, TextRole, TokenEstimate};
+use crate::namespace::{GrowthPermit, Namespace, View};
+use crate::query::embed::{self, BoundEmbed, Embed, QueryModel, QueryVectors};
 use crate::query::reply::{QueryResponse, SearchReport, SubqueryResult};
 use crate::query::request::QueryRequest;
 use crate::query::rerank::Rerank;
 use crate::query::search::semantic;
-use crate::read::visible_schema;
+use crate::read::{QueryViews, model_switch_error, visible_schema};
 use crate::rows::raw;
 use crate::types::document::RawValue;
 use crate::types::embedding::EmbeddingUsage;
 use crate::types::{NamespaceName, NamespaceSchema, limits};
 
+/// Copies that a query makes of each of its vectors: bound, and while it is compared or sent to another server.
+const VECTOR_COPIES: u64 = 3;
+
 const INCOMPLETE_WARNING: &str =
     "some documents are not embedded yet, and are found only by their words";
 
-/// The meter of a request, which is added to its namespace's usage however the request ends.
+/// The meter of a request, which draws on its namespace's quota of tokens, and is added to its usage however the request ends.
 pub(super) struct ModelCharge<'a> {
     engine: &'a Engine,
     name: &'a NamespaceName,
@@ -35,7 +37,12 @@ pub(super) struct ModelCharge<'a> {
 
 impl<'a> ModelCharge<'a> {
     pub(super) fn new(engine: &'a Engine, name: &'a NamespaceName, is_query: bool) -> Self {
-        let meter = ModelMeter::new(name.as_str(), is_query);
+        let n_sharing = |n_running| engine.claim_quota_share(name, n_running);
+        let quota = engine
+            .shared
+            .quotas
+            .tokens(name, &engine.shared.clock, n_sharing);
+        let meter = ModelMeter::new(name.as_str(), is_query).with_quota(quota);
         Self {
             engine,
             name,
@@ -65,33 +72,51 @@ impl Engine {
         request: &QueryRequest,
         rerank: &Rerank,
     ) -> Result<QueryResponse> {
-        self.query_with_models(name, request, Some(rerank)).await
+        self.query_with_models(name, request, Some(rerank), &mut QueryVectors::default())
+            .await
     }
 
+    /// Runs a request that may need models. Calls none for a text in `vectors`, and leaves the vectors of its own texts there.
+    ///
+    /// Errors: as `query`, and those of the models; `Gone` if a text had another model at `since`. Cancel safe.
     #[boxed]
-    pub(super) async fn query_with_models(
+    pub async fn query_with_models(
         &self,
         name: &NamespaceName,
         request: &QueryRequest,
         rerank: Option<&Rerank>,
+        vectors: &mut QueryVectors,
     ) -> Result<QueryResponse> {
-        let schema = self.schema_for(name, request).await?;
+        let (namespace, views) = self.views_for(name, request).await?;
+        let schema = visible_schema(request, &views.view.schema);
         let reranker = rerank.map(|rerank| {
             rerank.check(request, &schema)?;
             self.shared.models.reranker(&rerank.model)
         });
         let reranker = reranker.transpose()?;
-        let (charge, request) = (
-            ModelCharge::new(self, name, true),
-            &semantic::expand(request, &schema)?,
-        );
-        let is_incomplete = reads_incomplete_vectors(request, &schema)?;
+        let texts = self.bind_texts(request, schema).await?;
+        if let Some(earlier) = &views.earlier {
+            texts.check_meaning(name, earlier)?;
+        }
+        let memory = self
+            .shared
+            .growth
+            .reserve(name, texts.memory_bytes())
+            .await?;
+        let charge = ModelCharge::new(self, name, true);
         let request = if request.explain {
-            with_placeholders(request, &schema)?
+            texts.with_placeholders()
         } else {
-            self.embed_texts(request, &schema, &charge.meter).await?
+            self.embed_texts(&texts, views, &memory, &charge.meter, vectors)
+                .await?;
+            texts.with_vectors(vectors)
         };
         let mut response = self.query(name, &request).await?;
+        // The query may have read a later state than its texts were bound to.
+        if request.since.is_some() && request.as_of.is_none() {
+            texts.check_meaning(name, &namespace.view())?;
+        }
+        let is_incomplete = texts.reads_incomplete_vectors();
         response.coverage.embedding = (charge.meter.embedding()).map(|usage| EmbeddingUsage {
             is_incomplete,
             ..usage
@@ -117,129 +142,209 @@ impl Engine {
         Ok(response)
     }
 
-    /// The schema that a request reads under.
-    async fn schema_for(
+    /// The request as its cost is estimated, and the memory of its vectors. Calls no model.
+    pub(super) async fn for_estimate<'a>(
+        &self,
+        namespace: &Namespace,
+        request: &'a QueryRequest,
+    ) -> Result<(Cow<'a, QueryRequest>, GrowthPermit)> {
+        if !embed::has_texts(request) {
+            return Ok((Cow::Borrowed(request), GrowthPermit::default()));
+        }
+        let texts = self
+            .bind_texts(request, visible_schema(request, &namespace.view().schema))
+            .await?;
+        let memory = self
+            .shared
+            .growth
+            .reserve(&namespace.name, texts.memory_bytes())
+            .await?;
+        Ok((Cow::Owned(texts.with_placeholders()), memory))
+    }
+
+    /// Binds on the compute pool, since a search box over many fields takes long to translate.
+    async fn bind_texts(
+        &self,
+        request: &QueryRequest,
+        schema: Arc<NamespaceSchema>,
+    ) -> Result<QueryTexts> {
+        let request = request.clone();
+        self.shared
+            .compute
+            .run(move || QueryTexts::bind(&request, &schema))
+            .await?
+    }
+
+    async fn views_for(
         &self,
         name: &NamespaceName,
         request: &QueryRequest,
-    ) -> Result<Arc<NamespaceSchema>> {
+    ) -> Result<(Arc<Namespace>, QueryViews)> {
         // Opening a namespace, or an earlier state of it, is the work of a query.
         let _permit = self.shared.admission.acquire(name).await?;
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let view = async {
-                let view = namespace.view_at(request.consistency).await?;
-                match &request.as_of {
-                    _ if view.state.life != Lifecycle::Live => Err(not_found(name)),
-                    Some(as_of) => namespace.view_of(as_of, view).await,
-                    None => Ok(view),
-                }
-            };
-            let view = self.shared.inspect_damage(view.await);
-            Attempt::from_outcome(namespace, view)
+            let views = self
+                .shared
+                .inspect_damage(QueryViews::find(&namespace, request).await);
+            let views = views.map(|views| (Arc::clone(&namespace), views));
+            Attempt::from_outcome(namespace, views)
         };
-        let view = self.catalog.retry(name, attempt).await?;
-        Ok(visible_schema(request, &view.schema))
+        self.catalog.retry(name, attempt).await
     }
 
-    /// Replaces each text in place of a query vector by its embedding. Equal ones share a call.
+    /// Embeds the texts that `vectors` lacks, once the request has passed its checks and the quota has admitted all of them.
     async fn embed_texts(
         &self,
-        request: &QueryRequest,
-        schema: &NamespaceSchema,
+        texts: &QueryTexts,
+        views: QueryViews,
+        memory: &GrowthPermit,
         meter: &ModelMeter,
-    ) -> Result<QueryRequest> {
-        let mut distinct_texts = Vec::new();
-        replace_texts(request, schema, |text| {
-            if !distinct_texts.contains(text) {
-                distinct_texts.push(text.clone());
+        vectors: &mut QueryVectors,
+    ) -> Result<()> {
+        vectors.retain(&texts.distinct);
+        let (mut calls, mut estimate) = (Vec::new(), TokenEstimate::default());
+        for text in &texts.distinct {
+            if vectors.get(text).is_none() {
+                let model = self.model_for(text).await?;
+                estimate += model.estimate(std::slice::from_ref(&text.text), TextRole::Query);
+                calls.push((model, text));
             }
-            RawValue::Null
-        })?;
-        let (n_texts, max) = (distinct_texts.len(), limits::SUBQUERIES_MAX);
+        }
+        if calls.is_empty() {
+            return Ok(());
+        }
+        let (draft, memory) = (texts.with_placeholders(), memory.clone());
+        let check = move || {
+            let _memory = memory;
+            views.check(draft)
+        };
+        self.shared.compute.run(check).await??;
+        meter.reserve(estimate)?;
+        for (model, text) in calls {
+            let call = model.embed(
+                std::slice::from_ref(&text.text),
+                TextRole::Query,
+                text.dims,
+                meter,
+            );
+            vectors.insert(text.clone(), raw::of_vector(&call.await?.concat()));
+        }
+        Ok(())
+    }
+
+    async fn model_for(&self, text: &BoundEmbed) -> Result<&Model> {
+        match &text.model {
+            QueryModel::Schema(embedding) => self.shared.models.embedder_for(embedding).await,
+            QueryModel::Named(name) => {
+                let (model, identity) = self.shared.models.embedder(name)?;
+                identity.check_dims(text.dims).map_err(|problem| {
+                    Error::invalid(format!(
+                        "`Embed` for attribute `{}`: model `{name}`: {problem}",
+                        text.attribute
+                    ))
+                })?;
+                Ok(model)
+            }
+        }
+    }
+}
+
+/// A request with texts in place of query vectors, bound to one schema.
+struct QueryTexts {
+    /// The request without a semantic weight.
+    request: QueryRequest,
+    distinct: Vec<BoundEmbed>,
+    /// For each query vector of the request, the index of its text in `distinct`.
+    places: Vec<Option<usize>>,
+}
+
+impl QueryTexts {
+    /// Errors: `InvalidRequest`.
+    fn bind(request: &QueryRequest, schema: &NamespaceSchema) -> Result<Self> {
+        let mut request = semantic::expand(request, schema)?;
+        let (mut distinct, mut places) = (Vec::new(), Vec::new());
+        for (attribute, vector) in request.asks.iter_mut().flat_map(embed::vectors_mut) {
+            places.push(Embed::bind(schema, attribute, vector)?.map(|text| {
+                let index = distinct.iter().position(|other| *other == text);
+                index.unwrap_or_else(|| {
+                    distinct.push(text);
+                    distinct.len() - 1
+                })
+            }));
+        }
+        let (n_texts, max) = (distinct.len(), limits::SUBQUERIES_MAX);
         if n_texts > max {
             return Err(Error::invalid(format!(
                 "`Embed`: expected at most {max} different texts in one request, found {n_texts}"
             )));
         }
-        // All models are looked up before the first is called.
-        let mut calls = Vec::new();
-        for BoundEmbed {
-            text,
-            model,
-            attribute,
-            dims,
-        } in &distinct_texts
-        {
-            let model = match model {
-                QueryModel::Schema(embedding) => self.shared.models.embedder_for(embedding).await?,
-                QueryModel::Named(name) => {
-                    let (model, identity) = self.shared.models.embedder(name)?;
-                    identity.check_dims(*dims).map_err(|problem| {
-                        Error::invalid(format!(
-                            "`Embed` for attribute `{attribute}`: model `{name}`: {problem}"
-                        ))
-                    })?;
-                    model
-                }
-            };
-            calls.push(model.embed(std::slice::from_ref(text), TextRole::Query, *dims, meter));
-        }
-        let mut vectors = Vec::new();
-        for call in calls {
-            vectors.extend(call.await?);
-        }
-        replace_texts(request, schema, |text| {
-            let mut pairs = distinct_texts.iter().zip(&vectors);
-            let (_, vector) = pairs
-                .find(|(other, _)| *other == text)
-                .expect("the first pass found the same texts");
-            raw::of_vector(vector)
+        Ok(Self {
+            request,
+            distinct,
+            places,
         })
     }
-}
 
-/// The request as its cost is estimated, under the namespace's whole `schema`. Calls no model.
-pub(super) fn for_estimate<'a>(
-    request: &'a QueryRequest,
-    schema: &Arc<NamespaceSchema>,
-) -> Result<Cow<'a, QueryRequest>> {
-    if !embed::has_texts(request) {
-        return Ok(Cow::Borrowed(request));
+    /// The memory that the request grows into: one short text may stand for a vector in thousands of places.
+    fn memory_bytes(&self) -> u64 {
+        let dims = self
+            .places
+            .iter()
+            .flatten()
+            .map(|index| u64::from(self.distinct[*index].dims));
+        VECTOR_COPIES * dims.sum::<u64>() * size_of::<f32>() as u64
     }
-    let schema = visible_schema(request, schema);
-    with_placeholders(&semantic::expand(request, &schema)?, &schema).map(Cow::Owned)
-}
 
-/// Whether a request compares a text with vectors that some documents still lack.
-fn reads_incomplete_vectors(request: &QueryRequest, schema: &NamespaceSchema) -> Result<bool> {
-    let mut is_incomplete = false;
-    replace_texts(request, schema, |text| {
-        is_incomplete |=
-            matches!(&text.model, QueryModel::Schema(embedding) if embedding.backfill.is_some());
-        RawValue::Null
-    })?;
-    Ok(is_incomplete)
-}
-
-/// The request with an arbitrary vector for each text: neither a plan nor an estimate depends on it.
-fn with_placeholders(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryRequest> {
-    replace_texts(request, schema, |text| {
-        raw::of_vector(&vec![1.0; text.dims as usize])
-    })
-}
-
-fn replace_texts(
-    request: &QueryRequest,
-    schema: &NamespaceSchema,
-    mut vector_of: impl FnMut(&BoundEmbed) -> RawValue,
-) -> Result<QueryRequest> {
-    let mut request = request.clone();
-    for (attribute, vector) in request.asks.iter_mut().flat_map(embed::vectors_mut) {
-        if let Some(text) = Embed::bind(schema, attribute, vector)? {
-            *vector = vector_of(&text);
-            *attribute = text.attribute;
+    /// Checks that each text which has a meaning in another state has the same one there. Errors: `Gone`.
+    fn check_meaning(&self, name: &NamespaceName, view: &View) -> Result<()> {
+        let (schema, mut asks) = (
+            visible_schema(&self.request, &view.schema),
+            self.request.asks.clone(),
+        );
+        let vectors = asks.iter_mut().flat_map(embed::vectors_mut);
+        for ((attribute, vector), place) in vectors.zip(&self.places) {
+            if let (Some(index), Ok(Some(text))) = (place, Embed::bind(&schema, attribute, vector))
+                && !text.is_equivalent(&self.distinct[*index])
+            {
+                return Err(model_switch_error(name));
+            }
         }
+        Ok(())
     }
-    Ok(request)
+
+    /// Whether a text is compared with vectors that some documents still lack.
+    fn reads_incomplete_vectors(&self) -> bool {
+        let mut models = self.distinct.iter().map(|text| &text.model);
+        models.any(
+            |model| matches!(model, QueryModel::Schema(embedding) if embedding.backfill.is_some()),
+        )
+    }
+
+    /// The request with an arbitrary vector for each text: no check, plan or estimate depends on it.
+    fn with_placeholders(&self) -> QueryRequest {
+        self.replace(|text| raw::of_vector(&vec![1.0; text.dims as usize]))
+    }
+
+    /// The request with the vectors of its texts. Binding refuses the null of one that is missing.
+    fn with_vectors(&self, vectors: &QueryVectors) -> QueryRequest {
+        self.replace(|text| vectors.get(text).cloned().unwrap_or(RawValue::Null))
+    }
+
+    fn replace(&self, vector_of: impl Fn(&BoundEmbed) -> RawValue) -> QueryRequest {
+        let vectors: Vec<RawValue> = self.distinct.iter().map(vector_of).collect();
+        let mut request = self.request.clone();
+        let places = request
+            .asks
+            .iter_mut()
+            .flat_map(embed::vectors_mut)
+            .zip(&self.places);
+        for ((attribute, vector), place) in places {
+            if let Some(index) = *place {
+                attribute.clone_from(&self.distinct[index].attribute);
+                vector.clone_from(&vectors[index]);
+            }
+        }
+        request
+    }
 }

@@ -4,13 +4,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::Engine;
-use super::models::{self, ModelCharge};
+use super::models::ModelCharge;
 use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Code, Result};
 use crate::maintain;
-use crate::namespace::{IdempotencyKey, WriteRequest, not_found};
-use crate::query::embed::has_texts;
+use crate::namespace::{
+    IdempotencyKey, Namespace, WriteRequest, WriteTerms, admit_creation, not_found,
+};
+use crate::query::embed::{QueryVectors, has_texts};
 use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult};
 use crate::query::request::{Query, QueryRequest};
 use crate::read::{self, Estimate, QueryRunner};
@@ -19,11 +21,12 @@ use crate::telemetry::Span;
 use crate::telemetry::metrics::usage::{Requests, Tally};
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::write::{self, embed};
+use crate::write::embed::{self, Payment};
+use crate::write::{self, FirstWrite, PaidVectors};
 
 /// The server that commits a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Committer {
+pub(super) enum Committer {
     ThisServer,
     Preferred,
 }
@@ -50,7 +53,14 @@ impl Engine {
         batch: WriteBatch,
         key: Option<IdempotencyKey>,
     ) -> Result<WriteOutcome> {
-        self.write_by(Committer::ThisServer, name, batch, key).await
+        self.write_by(
+            Committer::ThisServer,
+            name,
+            batch,
+            key,
+            &PaidVectors::default(),
+        )
+        .await
     }
 
     /// Like `write`, but through the namespace's preferred server if that is another. This node's view may then lack the write until
@@ -62,16 +72,24 @@ impl Engine {
         batch: WriteBatch,
         key: Option<IdempotencyKey>,
     ) -> Result<WriteOutcome> {
-        self.write_by(Committer::Preferred, name, batch, key).await
+        self.write_by(
+            Committer::Preferred,
+            name,
+            batch,
+            key,
+            &PaidVectors::default(),
+        )
+        .await
     }
 
     #[boxed]
-    async fn write_by(
+    pub(super) async fn write_by(
         &self,
         committer: Committer,
         name: &NamespaceName,
         mut batch: WriteBatch,
         key: Option<IdempotencyKey>,
+        paid: &PaidVectors,
     ) -> Result<WriteOutcome> {
         let began_us = self.shared.clock.monotonic_us();
         batch.author = batch
@@ -82,39 +100,7 @@ impl Engine {
             key,
         };
         let (charge, has_prepared_again) = (OnceLock::new(), AtomicBool::new(false));
-        let attempt = || async {
-            let namespace = self.catalog.find(name).await?;
-            let schema = namespace
-                .as_ref()
-                .map(|namespace| Arc::clone(&namespace.view().schema));
-            let mut request = request.clone();
-            if embed::is_needed(schema.as_deref(), &request.batch) {
-                let meter = &charge
-                    .get_or_init(|| ModelCharge::new(self, name, false))
-                    .meter;
-                request = match (
-                    embed::prepare(&self.shared, name, namespace.as_ref(), &request, meter).await,
-                    &namespace,
-                ) {
-                    (Err(error), Some(namespace)) => {
-                        return Attempt::from_outcome(Arc::clone(namespace), Err(error));
-                    }
-                    (result, _) => result?,
-                };
-            }
-            let namespace = match namespace {
-                Some(namespace) => namespace,
-                None => match write::check_first_write(&self.shared, name, &request.batch)? {
-                    Some(failures) => return Ok(Attempt::Done(failures)),
-                    None => self.catalog.find_or_create(name).await?,
-                },
-            };
-            if committer == Committer::Preferred
-                && let Some(outcome) = write::forward(&namespace, &request).await?
-            {
-                return Ok(Attempt::Done(outcome));
-            }
-            let result = write::write(&namespace, request).await;
+        let conclude = |namespace: Arc<Namespace>, result: Result<WriteOutcome>| {
             // The refusal has brought this server's view up to date.
             if result
                 .as_ref()
@@ -125,6 +111,57 @@ impl Engine {
             }
             let result = result.inspect_err(|error| maintain::consider_repair(&namespace, error));
             Attempt::from_outcome(namespace, result)
+        };
+        let attempt = || async {
+            let namespace = self.catalog.find(name).await?;
+            let schema = namespace.as_ref().map_or_else(Arc::default, |namespace| {
+                Arc::clone(&namespace.view().schema)
+            });
+            let preparation = if embed::is_needed(Some(&schema), &request.batch) {
+                let payment = Payment {
+                    meter: &charge
+                        .get_or_init(|| ModelCharge::new(self, name, false))
+                        .meter,
+                    paid,
+                    may_skip: !has_prepared_again.load(Ordering::Relaxed),
+                };
+                self.embed_write(name, namespace.as_ref(), &request, payment)
+                    .await
+            } else {
+                let memory =
+                    write::growth::reserve(&self.shared, name, &schema, &request.batch).await;
+                memory.map(|memory| {
+                    (
+                        request.clone(),
+                        WriteTerms {
+                            memory,
+                            writable_ids: None,
+                        },
+                    )
+                })
+            };
+            let (request, terms) = match (preparation, &namespace) {
+                (Err(error), Some(namespace)) => {
+                    return conclude(Arc::clone(namespace), Err(error));
+                }
+                (preparation, _) => preparation?,
+            };
+            let namespace = match namespace {
+                Some(namespace) => namespace,
+                None => match self.check_first_write(name, &request, &terms).await? {
+                    FirstWrite::Failure(outcome) => return Ok(Attempt::Done(outcome)),
+                    FirstWrite::Creation(..) => self.catalog.find_or_create(name).await?,
+                },
+            };
+            // Another server would not know which vectors are placeholders.
+            if committer == Committer::Preferred
+                && terms.writable_ids.is_none()
+                && let Some(outcome) = write::forward(&namespace, &request).await?
+            {
+                return Ok(Attempt::Done(outcome));
+            }
+            let result = write::write_on_terms(&namespace, request, terms).await;
+            conclude(namespace, result)
         };
         let result = self.catalog.retry(name, attempt).await;
         let result = result.map(|outcome| WriteOutcome {
@@ -144,6 +181,39 @@ impl Engine {
         self.shared.inspect_damage(result)
     }
 
+    /// Gives a write the vectors of its texts, unless its caller may not create the namespace that it needs.
+    #[boxed]
+    async fn embed_write(
+        &self,
+        name: &NamespaceName,
+        namespace: Option<&Arc<Namespace>>,
+        request: &WriteRequest,
+        payment: Payment<'_>,
+    ) -> Result<(WriteRequest, WriteTerms)> {
+        if namespace.is_none() && write::may_create(&request.batch) && request.batch.has_values() {
+            admit_creation(name, self.count_name_records(name).await? + 1, false).await?;
+        }
+        embed::prepare(&self.shared, name, namespace, request, payment).await
+    }
+
+    /// Checks a write to a missing namespace: on the compute pool, if it is large or grows.
+    #[boxed]
+    async fn check_first_write(
+        &self,
+        name: &NamespaceName,
+        request: &WriteRequest,
+        terms: &WriteTerms,
+    ) -> Result<FirstWrite> {
+        let (shared, name) = (Arc::clone(&self.shared), name.clone());
+        let (batch, memory) = (Arc::clone(&request.batch), terms.memory.clone());
+        let bytes = batch.bytes as u64 + memory.bytes();
+        let check = move || {
+            let _memory = memory;
+            write::check_first_write(&shared, &name, &batch)
+        };
+        self.shared.compute.run_sized(bytes, check).await?
+    }
+
     /// Runs all subqueries of a request against one state.
     ///
     /// Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`; `QuotaExceeded` from a model. Cancel safe.
@@ -154,7 +224,9 @@ impl Engine {
         request: &QueryRequest,
     ) -> Result<QueryResponse> {
         if has_texts(request) {
-            return self.query_with_models(name, request, None).await;
+            return self
+                .query_with_models(name, request, None, &mut QueryVectors::default())
+                .await;
         }
         let began_us = self.shared.clock.monotonic_us();
         let runner = QueryRunner {
@@ -231,8 +303,8 @@ impl Engine {
     ) -> Result<Estimate> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let estimate = match models::for_estimate(request, &namespace.view().schema) {
-                Ok(request) => read::estimate(&namespace, &request, basis).await,
+            let estimate = match self.for_estimate(&namespace, request).await {
+                Ok((request, _memory)) => read::estimate(&namespace, &request, basis).await,
                 Err(error) => Err(error),
             };
             Attempt::from_outcome(namespace, estimate)

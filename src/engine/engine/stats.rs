@@ -1,5 +1,7 @@
 //! Storage statistics of a namespace, for operators.
 
+use std::sync::Arc;
+
 use super::Engine;
 use super::describe::{SegmentStats, Stats};
 use crate::boxed;
@@ -9,7 +11,8 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::{Policy, State, pick};
 use crate::namespace::Compaction;
 use crate::read::{self, RowCounts};
-use crate::types::{AttributeType, NamespaceName, limits};
+use crate::types::quota::dimensions;
+use crate::types::{NamespaceName, limits};
 
 /// Approximate maximum of file blocks sampled to estimate cached bytes.
 const SAMPLED_BLOCKS_MAX: u64 = 16_384;
@@ -21,13 +24,26 @@ impl Engine {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let counts = read::count_rows(&namespace).await;
-            Attempt::from_outcome(namespace, self.shared.inspect_damage(counts))
+            let sizes = match &counts {
+                Ok(counts) => namespace.measure_for_stats(&counts.view).await,
+                Err(_) => None,
+            };
+            let counts = self.shared.inspect_damage(counts);
+            Attempt::from_outcome(namespace, counts.map(|counts| (counts, sizes)))
         };
-        let counts = self.catalog.retry(name, attempt).await?;
-        let view = &counts.view;
+        let (mut counts, sizes) = self.catalog.retry(name, attempt).await?;
+        let view = Arc::clone(&counts.view);
+        let estimates = view
+            .state
+            .segments
+            .iter()
+            .map(|segment| segment.live_bytes());
+        let (live_bytes, segment_bytes) =
+            sizes.unwrap_or_else(|| (counts.segment_bytes, estimates.collect()));
+        counts.segment_bytes = live_bytes;
         let merge_settings = view.state.settings().merging;
         let compaction = self.shared.options.compaction.of(&merge_settings);
-        let mut stats = namespace_stats(&counts, compaction);
+        let mut stats = namespace_stats(&counts, &segment_bytes, compaction);
         stats.segments.cached_bytes = self.cached_bytes(&view.state);
         Ok(stats)
     }
@@ -45,14 +61,11 @@ impl Engine {
     }
 }
 
-fn namespace_stats(counts: &RowCounts, compaction: Compaction) -> Stats {
+/// `segment_bytes` has the bytes that the committed deletions leave of each segment.
+fn namespace_stats(counts: &RowCounts, segment_bytes: &[u64], compaction: Compaction) -> Stats {
     let view = &counts.view;
     let state = &view.state;
-    let vectors = state.schema.attributes.iter();
-    let dimensions = vectors.filter_map(|(name, attribute)| match attribute.kind {
-        AttributeType::Vector { dims, .. } => Some((name.clone(), dims)),
-        _ => None,
-    });
+    let dimensions = dimensions(&state.schema).map(|(name, dims)| (name.to_owned(), dims));
     let blocks = state.blocks.iter();
     let claims = state.claims.iter();
     Stats {
@@ -65,7 +78,12 @@ fn namespace_stats(counts: &RowCounts, compaction: Compaction) -> Stats {
         soft_deleted_rows: counts.soft_deleted,
         live_bytes: view.tail.live_bytes + counts.segment_bytes,
         purges_soft_deleted: state.settings().merging.purge_soft_deleted == Some(true),
-        segments: segment_stats(state, counts.segment_rows, &compaction.policy),
+        segments: segment_stats(
+            state,
+            counts.segment_rows,
+            segment_bytes,
+            &compaction.policy,
+        ),
         tail_rows: view.tail.live_rows,
         tail_bytes: view.tail.live_bytes,
         tail_memory_bytes: view.tail.memory_bytes,
@@ -82,14 +100,14 @@ fn namespace_stats(counts: &RowCounts, compaction: Compaction) -> Stats {
     }
 }
 
-fn segment_stats(state: &State, rows: u64, policy: &Policy) -> SegmentStats {
+fn segment_stats(state: &State, rows: u64, segment_bytes: &[u64], policy: &Policy) -> SegmentStats {
     let mut stats = SegmentStats {
         count: state.segments.len() as u64,
         rows,
         ..SegmentStats::default()
     };
     let mut total_rows = 0;
-    for segment in &state.segments {
+    for (segment, live_bytes) in state.segments.iter().zip(segment_bytes) {
         total_rows += segment.rows;
         stats.document_bytes += segment.parquet.bytes;
         stats.index_bytes += segment.index.bytes;
@@ -97,7 +115,7 @@ fn segment_stats(state: &State, rows: u64, policy: &Policy) -> SegmentStats {
         let level = stats.levels.entry(policy.level(segment)).or_default();
         level.segments += 1;
         level.rows += segment.live_rows();
-        level.logical_bytes += segment.live_bytes();
+        level.logical_bytes += live_bytes;
     }
     stats.index_bytes += state.vector_index_bytes();
     stats.deleted_rows = total_rows.saturating_sub(rows);

@@ -15,7 +15,7 @@ use crate::store::Bucket;
 use crate::types::{Clock, Entropy, NamespaceName};
 
 impl Engine {
-    /// Enforces the quotas of size and dimension from `source` on all later changes.
+    /// Enforces the quotas of size, dimension and tokens from `source` on all later changes.
     pub fn set_quotas(&self, source: Arc<dyn QuotaSource>) {
         self.shared.quotas.set(source);
     }
@@ -48,6 +48,11 @@ impl Engine {
     /// Whether a copy from `location` reads the engine's own bucket.
     pub fn is_own(&self, location: &Location) -> bool {
         matches!(location.url(&self.shared.options.remote), Ok(None))
+    }
+
+    /// The newest format level that this node may write.
+    pub fn format_level(&self) -> u16 {
+        self.shared.options.format_level
     }
 
     /// The store.

@@ -147,7 +147,7 @@ impl Widener {
     ) -> Result<BoundWrite> {
         loop {
             self.check_exact(batch)?;
-            let refusal = match bind_draft(&self.engine.shared, schema, batch) {
+            let refusal = match bind_draft(&self.engine.shared, &self.name, schema, batch) {
                 Ok(bound) => return Ok(bound),
                 Err(refusal) => refusal,
             };

@@ -11,7 +11,8 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::{Checkpoint, Entry, RestoreSource, State};
 use crate::maintain;
 use crate::namespace::{Namespace, NodeState, snapshot_in};
-use crate::types::{NamespaceId, NamespaceName, WalSeq};
+use crate::types::quota::Footprint;
+use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, WalSeq};
 
 /// The claim in the keys of a new namespace's files. No entry has this position.
 const PRE_LOG_CLAIM: WalSeq = WalSeq(0);
@@ -114,7 +115,10 @@ pub(crate) async fn restore_snapshot(namespace: &Arc<Namespace>, name: &str) -> 
     namespace.shared.options.check_checkpoints()?;
     let snapshot = snapshot_in(&namespace.live_view().await?.state, &namespace.name, name)?;
     let checkpoint = Checkpoint::of(&namespace.snapshot_state(snapshot).await?, snapshot.seq);
-    check_replacement(namespace, &checkpoint).await?;
+    let footprint = namespace
+        .checkpoint_footprint(&checkpoint, &namespace.name)
+        .await?;
+    check_replacement(namespace, (&checkpoint.schema, footprint)).await?;
     let seq = maintain::restore(
         namespace,
         RestoreSource::Snapshot(snapshot.manifest),
@@ -129,15 +133,31 @@ pub(crate) async fn restore_snapshot(namespace: &Arc<Namespace>, name: &str) -> 
 }
 
 /// Checks the quotas of a restore in place. A namespace that is above one may stay as large as it is.
-async fn check_replacement(namespace: &Arc<Namespace>, checkpoint: &Checkpoint) -> Result<()> {
+async fn check_replacement(
+    namespace: &Arc<Namespace>,
+    contents: (&NamespaceSchema, Footprint),
+) -> Result<()> {
     let (quotas, name) = (&namespace.shared.quotas, &namespace.name);
     // The present documents may be damaged, so they are read only if they matter.
-    if quotas.check(name, checkpoint).is_ok() {
+    if quotas.check(name, contents).is_ok() {
         return Ok(());
     }
     let view = namespace.live_view().await?;
     let old_footprint = namespace.footprint(&view).await?;
-    quotas.check_replacement(name, (&view.schema, old_footprint), checkpoint)
+    quotas.check_replacement(name, (&view.schema, old_footprint), contents)
+}
+
+/// The schema and size of a copy. Its files may lie in another bucket, so deleted rows are taken to be of average size.
+fn estimate_contents(checkpoint: &Checkpoint) -> (&NamespaceSchema, Footprint) {
+    let sizes = checkpoint
+        .segments
+        .iter()
+        .map(|segment| segment.live_bytes());
+    let footprint = Footprint {
+        rows: checkpoint.rows(),
+        bytes: sizes.sum(),
+    };
+    (&checkpoint.schema, footprint)
 }
 
 /// The namespace that files are copied into.
@@ -163,11 +183,13 @@ async fn copy_files(
         }
         let (id, claim) = match destination {
             Destination::New(name, id) => {
-                shared.quotas.check(name, &capture.checkpoint)?;
+                shared
+                    .quotas
+                    .check(name, estimate_contents(&capture.checkpoint))?;
                 (id, PRE_LOG_CLAIM)
             }
             Destination::Existing(namespace, claim) => {
-                check_replacement(namespace, &capture.checkpoint).await?;
+                check_replacement(namespace, estimate_contents(&capture.checkpoint)).await?;
                 (namespace.id(), claim)
             }
         };

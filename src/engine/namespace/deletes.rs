@@ -21,7 +21,6 @@ use crate::lsm::{BitmapLocation, Segment, SegmentId};
 use crate::rows;
 use crate::runtime::CpuShare;
 use crate::segment::SegmentReader;
-use crate::types::quota::Footprint;
 use crate::types::{DocId, WalSeq};
 
 /// Ids looked up at once: bounds memory.
@@ -108,28 +107,6 @@ impl Namespace {
         self.resolve(&mut private_cache, view, skipped_segments)
             .await?;
         private_cache.masks(view, skipped_segments)
-    }
-
-    /// Returns the number of visible segment rows and their approximate logical bytes.
-    pub(crate) async fn live_totals(&self, view: &View) -> Result<(u64, u64)> {
-        let live_masks = self.live_rows(view).await?;
-        let totals = view.state.segments.iter().zip(live_masks.iter());
-        Ok(totals.fold((0, 0), |(rows, bytes), (segment, mask)| {
-            let n_visible = mask.count() as u64;
-            // Assume that dead rows are of average size.
-            let weight = u128::from(segment.logical_bytes) * u128::from(n_visible)
-                / u128::from(segment.rows.max(1));
-            (rows + n_visible, bytes + weight as u64)
-        }))
-    }
-
-    /// Returns the size of a view, as quotas count it.
-    pub(crate) async fn footprint(&self, view: &View) -> Result<Footprint> {
-        let (rows, bytes) = self.live_totals(view).await?;
-        Ok(Footprint {
-            rows: rows + view.tail.live_rows,
-            bytes: bytes + view.tail.live_bytes,
-        })
     }
 
     /// Returns the segments with rows deleted between the last flush and `up_to_seq`, which must not exceed the view's seq.
@@ -377,7 +354,7 @@ impl DeleteCache {
 }
 
 /// Returns a segment's row count as a `usize`.
-fn row_count(segment: &Segment) -> Result<usize> {
+pub(super) fn row_count(segment: &Segment) -> Result<usize> {
     usize::try_from(segment.rows)
         .ok()
         .filter(|rows| u32::try_from(*rows).is_ok())

@@ -16,6 +16,7 @@ use super::node::Account;
 use super::node::NodeState;
 use super::queue::CommitQueue;
 use super::sharing::DelegatedJobs;
+use super::sizes::MeasuredSegments;
 use super::thesaurus::CachedThesaurus;
 use super::turns::Contention;
 use super::usage::Activity;
@@ -46,6 +47,7 @@ pub(crate) struct Namespace {
     pub(super) balance: Mutex<Balance>,
     pub(super) probe: ProbeRounds,
     pub(super) deletes: DeletedRows,
+    pub(super) measured_segments: MeasuredSegments,
     pub(super) thesaurus: CachedThesaurus,
     pub(crate) flusher: Flusher,
     pub(crate) builder: Builder,
@@ -84,6 +86,7 @@ impl Namespace {
             balance: Mutex::default(),
             probe: ProbeRounds::default(),
             deletes: DeletedRows::default(),
+            measured_segments: MeasuredSegments::default(),
             thesaurus: CachedThesaurus::default(),
             flusher: Flusher::default(),
             builder: Builder::default(),

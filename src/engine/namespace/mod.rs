@@ -22,6 +22,7 @@ mod prefetch;
 mod queue;
 mod results;
 mod sharing;
+mod sizes;
 mod speculate;
 mod thesaurus;
 mod turns;
@@ -46,7 +47,9 @@ pub(crate) use self::lost::{
     with_segment_context,
 };
 pub use self::node::{Creation, CreationGuard, with_creation_guard};
-pub(crate) use self::node::{HistoryBudget, NodeState, RecallFloor, SEGMENT_CONCURRENCY};
+pub(crate) use self::node::{
+    GrowthPermit, HistoryBudget, NodeState, RecallFloor, SEGMENT_CONCURRENCY,
+};
 pub use self::node::{QuotaSource, WarmProgress, World};
 pub(crate) use self::node::{admit_creation, inherit_creation_guard};
 pub(crate) use self::open::{TailAnchor, TailLoad, load_tail, open_log, open_log_at};
@@ -57,8 +60,9 @@ pub use self::options::{
 pub(crate) use self::past::{not_retained, snapshot_in};
 pub(crate) use self::prefetch::{PROBED_SELECTIVITY_DIVISOR, Prefetch, predicted_selectivity};
 pub use self::queue::IdempotencyKey;
-pub(crate) use self::queue::{Forwarder, WriteReply, WriteRequest};
+pub(crate) use self::queue::{Forwarder, WriteReply, WriteRequest, WriteTerms};
 pub(crate) use self::results::Repetition;
+pub(crate) use self::sizes::Sizing;
 pub(crate) use self::speculate::{FreshView, Speculation, while_proving};
 pub(crate) use self::view::View;
 pub(crate) use self::visibility::Visibility;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::config::ModelSettings;
+use crate::config::{ModelSettings, ServerSettings};
 use crate::error::{Error, Result};
 use crate::format::frame::NEWEST_LEVEL;
 use crate::lsm::vector_policy::IndexSizes;
@@ -31,6 +31,8 @@ pub struct EngineOptions {
     pub flush_bytes: u64,
     /// Memory for the segments that bulk loads buffer and write, bytes.
     pub bulk_bytes: u64,
+    /// Memory for the vectors and missing values that the engine adds to requests, bytes.
+    pub growth_bytes: u64,
     /// Number of unflushed slots that triggers a flush. 0 selects a default for the kind of store.
     pub flush_slots: u64,
     /// Maximum delay between a write and its flush, in milliseconds.
@@ -305,6 +307,7 @@ impl Default for EngineOptions {
             node_tail_bytes: 4 * limits::TAIL_BYTES_MAX,
             flush_bytes: limits::FLUSH_BYTES,
             bulk_bytes: limits::BULK_BYTES,
+            growth_bytes: ServerSettings::default().max_inflight_body_bytes,
             flush_slots: 0,
             flush_age_ms: limits::FLUSH_AGE_MS,
             rotation: Rotation::default(),

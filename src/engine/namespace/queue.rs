@@ -1,6 +1,6 @@
 //! The queue in which writes wait for the next commit and form groups.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
@@ -8,12 +8,13 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::handle::Namespace;
+use super::node::GrowthPermit;
 use crate::error::{Error, Result};
 use crate::lsm::entry::Id16;
 use crate::peers::Peer;
 use crate::telemetry::Span;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::types::limits;
+use crate::types::{DocId, limits};
 
 /// Hashes of a request's `Idempotency-Key` and of its body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -31,12 +32,22 @@ pub(crate) struct WriteRequest {
     pub(crate) key: Option<IdempotencyKey>,
 }
 
+/// The terms on which this server has prepared a request.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct WriteTerms {
+    /// The memory that it grows into, held until its commit ends.
+    pub(crate) memory: GrowthPermit,
+    /// The only documents that it may write, if texts that would change none have placeholders for vectors.
+    pub(crate) writable_ids: Option<Arc<BTreeSet<DocId>>>,
+}
+
 /// The reply channel of a request.
 #[derive(Debug)]
 pub(crate) struct WriteReply {
     pub(crate) sender: oneshot::Sender<Result<WriteOutcome>>,
     pub(crate) span: Span,
     pub(crate) forwarder: Option<Forwarder>,
+    pub(crate) terms: WriteTerms,
 }
 
 /// The server that has forwarded a write, and must approve each slot for it.

@@ -55,6 +55,7 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         node_tail_bytes: settings.tail.node_bytes_of(memory_bytes()),
         flush_bytes: settings.flush.bytes,
         bulk_bytes: settings.bulk.memory_bytes_of(memory_bytes()),
+        growth_bytes: settings.server.max_inflight_body_bytes,
         flush_slots: settings.flush.slots,
         flush_age_ms: settings.flush.age_ms,
         rotation: Rotation::default(),

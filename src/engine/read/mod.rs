@@ -20,6 +20,7 @@ mod index_fallback;
 mod matching;
 mod merge;
 mod output;
+mod precheck;
 mod recall;
 mod scan;
 mod search;
@@ -60,6 +61,7 @@ pub(crate) use self::estimate::{Basis, estimate};
 pub use self::estimate::{Estimate, StoreCost};
 pub(crate) use self::fetch::stored_documents;
 pub(crate) use self::matching::{count_matching, matching_ids};
+pub(crate) use self::precheck::{QueryViews, model_switch_error};
 pub(crate) use self::scan::policy::visible_schema;
 pub(crate) use self::shards::leaf::{answer_rerank, answer_scan};
 

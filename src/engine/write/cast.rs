@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{bind, submit};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::namespace::{Namespace, WriteRequest};
+use crate::namespace::{Namespace, WriteRequest, WriteTerms};
 use crate::types::AttributeType;
 use crate::types::document::{PatchByFilter, WriteBatch, WriteOutcome};
 use crate::types::filter::Filter;
@@ -53,7 +53,7 @@ pub(super) async fn write_with_casts(
         batch: Arc::new(cast_batch),
         key: request.key,
     };
-    let write_result = submit(namespace, request, None).await;
+    let write_result = submit(namespace, request, WriteTerms::default(), None).await;
     write_result.map_err(|error| match error.code() {
         Code::ByFilterTooMuch => too_many_to_cast_error(namespace, &name, kind),
         _ => error,

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use super::forward::seek_approval;
 use super::gather::gather;
 use super::group::{self, Disposition, Group, Outcomes};
+use super::quota::exceeds_storage;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::Id16;
 use crate::maintain;
 use crate::namespace::{
-    AppendAttempt, Log, LogGuard, MissingObject, Namespace, WriteReply, WriteRequest,
+    AppendAttempt, Log, LogGuard, MissingObject, Namespace, Sizing, WriteReply, WriteRequest,
     classify_missing, ensure_effective, is_missing,
 };
 use crate::telemetry::Span;
@@ -26,14 +27,15 @@ pub(super) async fn commit_group(
     requests: &Arc<[WriteRequest]>,
     replies: &[WriteReply],
 ) -> Result<Outcomes> {
-    let mut is_caught_up = false;
+    // Far below its quota, a namespace need not read the size of its deleted rows.
+    let (mut is_caught_up, mut sizing) = (false, Sizing::UpperBound);
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.get_live().await?;
         let (seq, batch) = (
             log.state.seq.next(),
             Id16(namespace.shared.entropy.next_u128()),
         );
-        let inputs = match gather(namespace, log, requests).await {
+        let mut inputs = match gather(namespace, log, requests, sizing).await {
             Ok(inputs) => inputs,
             Err(error) => {
                 if !is_missing(&error) {
@@ -46,7 +48,14 @@ pub(super) async fn commit_group(
                 }
             }
         };
-        let request_bytes: usize = requests.iter().map(|request| request.batch.bytes).sum();
+        let mut request_bytes: usize = requests.iter().map(|request| request.batch.bytes).sum();
+        for (position, WriteReply { terms, .. }) in replies.iter().enumerate() {
+            request_bytes += terms.memory.bytes() as usize;
+            let writable_ids = terms.writable_ids.clone();
+            inputs
+                .writable_ids
+                .extend(writable_ids.map(|ids| (position, ids)));
+        }
         let matched_bytes = inputs
             .filter_matches
             .as_ref()
@@ -65,6 +74,11 @@ pub(super) async fn commit_group(
             dispositions,
             commit,
         } = group?;
+        let needs_size = |disposition: &Disposition| matches!(disposition, Disposition::Refused(error) if exceeds_storage(error));
+        if sizing != Sizing::Exact && dispositions.iter().any(needs_size) {
+            sizing = Sizing::Exact;
+            continue;
+        }
         // An outcome without a commit may be based on a state that another node has superseded.
         let may_be_stale = |disposition: &Disposition| {
             matches!(

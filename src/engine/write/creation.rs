@@ -9,23 +9,31 @@ use crate::rows;
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::operation::OperationKind;
 use crate::types::quota::Footprint;
-use crate::types::{NamespaceName, NamespaceSchema};
+use crate::types::{DocId, IdKind, NamespaceName, NamespaceSchema};
 
 /// Whether a write asks for its namespace to be created, or has documents and does not forbid it.
-pub(super) fn may_create(batch: &WriteBatch) -> bool {
+pub(crate) fn may_create(batch: &WriteBatch) -> bool {
     let mut operations = batch.operations.iter().flatten();
     let has_documents = !batch.upserts.is_empty()
         || operations.any(|operation| operation.kind == OperationKind::Upsert);
     batch.create_namespace.unwrap_or(has_documents)
 }
 
-/// Checks that a write may create its namespace: it is valid, and says so or has documents. Returns the outcome instead if
-/// all of its operations fail.
+/// The effect of a valid write to a missing namespace.
+#[derive(Debug)]
+pub(crate) enum FirstWrite {
+    /// It creates the namespace, with ids of this kind and these documents.
+    Creation(Option<IdKind>, Vec<DocId>),
+    /// All of its operations fail.
+    Failure(WriteOutcome),
+}
+
+/// Checks that a write may create its namespace: it is valid, and says so or has documents.
 pub(crate) fn check_first_write(
     shared: &NodeState,
     name: &NamespaceName,
     batch: &WriteBatch,
-) -> Result<Option<WriteOutcome>> {
+) -> Result<FirstWrite> {
     if !may_create(batch) {
         return Err(not_found(name));
     }
@@ -37,7 +45,7 @@ pub(crate) fn check_first_write(
         let net_write = fold(&empty, batch, now, format_level, |_| Ok(None))?;
         match net_write.schema() {
             Some(schema) => bind(schema, &net_write.batch, now, format_level)?,
-            None => return Ok(Some(net_write.outcome)),
+            None => return Ok(FirstWrite::Failure(net_write.outcome)),
         }
     };
     let footprint = Footprint {
@@ -47,5 +55,9 @@ pub(crate) fn check_first_write(
     let quotas = shared.quotas.for_name(name);
     quotas.check_dimensions(&bound_write.schema)?;
     quotas.check_growth(Footprint::default(), footprint)?;
-    check_level(&bound_write.schema, format_level).map(|()| None)
+    check_level(&bound_write.schema, format_level)?;
+    Ok(FirstWrite::Creation(
+        bound_write.schema.id_kind,
+        bound_write.ids,
+    ))
 }

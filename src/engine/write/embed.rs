@@ -1,25 +1,36 @@
 //! Gives the texts of a write their vectors before it is queued, so that no model is called under the log's lock or in a replay.
 //!
 //! The schema may change meanwhile. The write therefore records the embeddings that it was prepared for, and binding refuses it
-//! under any others.
+//! under any others. No model is paid before the write has its memory and has passed the checks of its commit.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::bind::{self, BoundWrite, EmbeddingPlan, TargetPlan};
-use super::creation::may_create;
-use super::operations;
+use super::bind::{self, BoundWrite, EmbeddingPlan};
+use super::creation::{FirstWrite, check_first_write, may_create};
+use super::growth::{COLUMN_COPIES, added_bytes};
 use super::pressure::apply_backpressure;
+use super::rehearsal::{Rehearsal, rehearse};
+use super::vectors::{PaidVectors, WriteVectors};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::{State, TailView};
-use crate::models::{ModelMeter, Models, TextRole};
-use crate::namespace::{Namespace, NodeState, View, WriteRequest, not_found};
-use crate::read::Documents;
-use crate::rows::{Fields, raw};
-use crate::types::document::{RawValue, WriteBatch};
-use crate::types::embedding::EmbedChange;
-use crate::types::{DocId, NamespaceName, NamespaceSchema, Value, limits};
+use crate::models::{ModelMeter, Models};
+use crate::namespace::{GrowthPermit, Namespace, NodeState, WriteRequest, WriteTerms, not_found};
+use crate::types::document::WriteBatch;
+use crate::types::embedding::{EmbedChange, EmbedSpec};
+use crate::types::{NamespaceName, NamespaceSchema, limits};
+
+/// Copies of a model's vectors beside those in columns: as the model returns them, and as the request holds them.
+const VECTOR_COPIES: u64 = 2;
+
+/// The means of one request to pay for vectors.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Payment<'a> {
+    pub(crate) meter: &'a ModelMeter,
+    pub(crate) paid: &'a PaidVectors,
+    /// Whether texts that would change no document are left out. The commit refuses the write if they then do.
+    pub(crate) may_skip: bool,
+}
 
 /// Whether a write has to be prepared under a schema.
 pub(crate) fn is_needed(schema: Option<&NamespaceSchema>, batch: &WriteBatch) -> bool {
@@ -41,8 +52,8 @@ pub(crate) async fn prepare(
     name: &NamespaceName,
     namespace: Option<&Arc<Namespace>>,
     request: &WriteRequest,
-    meter: &ModelMeter,
-) -> Result<WriteRequest> {
+    payment: Payment<'_>,
+) -> Result<(WriteRequest, WriteTerms)> {
     let mut stored = None;
     match namespace {
         None if !may_create(&request.batch) => return Err(not_found(name)),
@@ -55,59 +66,155 @@ pub(crate) async fn prepare(
                 .is_some_and(|key| receipts.any(|(_, receipt)| receipt.key.0 == key.key));
             // The commit answers these without looking at the documents.
             if is_replay || view.state.settings().read_only {
-                return Ok(request.clone());
+                return Ok((request.clone(), WriteTerms::default()));
             }
             // A write that would be sent back must not be paid for.
             apply_backpressure(namespace).await?;
             stored = Some((namespace, view));
         }
     }
-    let schema = stored.as_ref().map(|(_, view)| &*view.schema);
-    load_declared_models(&shared.models, schema, &request.batch).await?;
+    let schema = stored
+        .as_ref()
+        .map_or_else(Arc::default, |(_, view)| Arc::clone(&view.schema));
+    load_declared_models(&shared.models, &schema, &request.batch).await?;
     let make_plan = {
-        let (shared, name, batch) = (Arc::clone(shared), name.clone(), Arc::clone(&request.batch));
-        let view = stored.as_ref().map(|(_, view)| Arc::clone(view));
-        move || plan(&shared, &name, view.as_deref(), WriteBatch::clone(&batch))
+        let (shared, schema, batch) = (
+            Arc::clone(shared),
+            Arc::clone(&schema),
+            Arc::clone(&request.batch),
+        );
+        move || {
+            let (plan, batch) = plan(&shared, &schema, WriteBatch::clone(&batch))?;
+            let bytes = COLUMN_COPIES * added_bytes(&plan.schema, &batch)
+                + VECTOR_COPIES * plan.vector_bytes() as u64;
+            Ok::<_, Error>((Arc::new(plan), Arc::new(batch), bytes))
+        }
     };
-    let (plan, batch) = shared.compute.run(make_plan).await??;
-    let mut vectors = Vec::new();
-    for target in &plan.targets {
-        let stored_documents = match &stored {
-            Some((namespace, view)) => read_stored(namespace, view, target).await,
-            None => BTreeMap::new(),
+    let (plan, batch, bytes) = shared.compute.run(make_plan).await??;
+    let mut terms = WriteTerms {
+        memory: payment.paid.reserve(shared, name, bytes).await?,
+        writable_ids: None,
+    };
+    let stored = stored
+        .as_ref()
+        .map(|(namespace, view)| (&***namespace, view));
+    let mut vectors = WriteVectors::find_stored(shared, &plan, stored, &terms.memory).await?;
+    if !vectors.is_complete() {
+        let draft = Draft {
+            plan: Arc::clone(&plan),
+            batch: Arc::clone(&batch),
+            memory: terms.memory.clone(),
         };
-        vectors.push(vectors_of(shared, target, stored_documents, meter).await?);
+        if let Some(rehearsal) = admit(shared, name, namespace, schema, draft).await?
+            && payment.may_skip
+            && vectors.skip_unwritten(&batch, &rehearsal)
+        {
+            terms.writable_ids = Some(Arc::new(rehearsal.ids));
+        }
     }
-    Ok(WriteRequest {
-        batch: Arc::new(plan.fill(batch, vectors)),
+    let vectors = vectors
+        .complete(shared, &batch, payment.meter, payment.paid)
+        .await?;
+    let request = WriteRequest {
+        batch: Arc::new(plan.fill(Arc::unwrap_or_clone(batch), vectors)),
         key: request.key,
-    })
+    };
+    Ok((request, terms))
 }
 
-/// Binds a write as if its texts had vectors. Errors: as [`bind::bind`]; `InvalidRequest` for an unknown model.
+/// A write that is yet to get its vectors, with the memory for its columns.
+struct Draft {
+    plan: Arc<EmbeddingPlan>,
+    batch: Arc<WriteBatch>,
+    memory: GrowthPermit,
+}
+
+impl Draft {
+    /// The write with placeholders for vectors.
+    fn to_batch(&self) -> WriteBatch {
+        self.plan.draft(WriteBatch::clone(&self.batch))
+    }
+}
+
+/// Refuses a write as its commit would. Returns the documents that it would store, unless it stores all that it names.
+async fn admit(
+    shared: &Arc<NodeState>,
+    name: &NamespaceName,
+    namespace: Option<&Arc<Namespace>>,
+    schema: Arc<NamespaceSchema>,
+    draft: Draft,
+) -> Result<Option<Rehearsal>> {
+    let (node, quotas) = (Arc::clone(shared), shared.quotas.for_name(name));
+    let Some(namespace) = namespace else {
+        let name = name.clone();
+        let check = move || {
+            Ok(Some(
+                match check_first_write(&node, &name, &draft.to_batch())? {
+                    FirstWrite::Creation(id_kind, ids) => Rehearsal {
+                        id_kind,
+                        ids: ids.into_iter().collect(),
+                    },
+                    FirstWrite::Failure(_) => Rehearsal::default(),
+                },
+            ))
+        };
+        return shared.compute.run(check).await?;
+    };
+    let batch = &draft.batch;
+    if quotas.limits_size()
+        || batch.is_patching()
+        || batch.reads_documents()
+        || batch.operations.is_some()
+    {
+        let memory = draft.memory.clone();
+        let batch = Arc::new(shared.compute.run(move || draft.to_batch()).await?);
+        return rehearse(namespace, WriteRequest { batch, key: None }, memory).await;
+    }
+    // Plain upserts depend on no stored document, so they need not hold up the log.
+    let check = move || {
+        let (now, format_level) = (node.clock.now(), node.options.format_level);
+        let bound_write = bind::bind(&schema, &draft.to_batch(), now, format_level)?;
+        if bound_write.schema_changed {
+            super::group::check_level(&bound_write.schema, format_level)?;
+        }
+        quotas.check_dimensions(&bound_write.schema).map(|()| None)
+    };
+    shared.compute.run(check).await?
+}
+
+/// Binds a write as if its texts had vectors.
+///
+/// Errors: as [`bind::bind`]; `InvalidRequest` for an unknown model; `TooLarge` or `Unavailable` without memory for its columns.
 pub(crate) fn bind_draft(
     shared: &NodeState,
+    name: &NamespaceName,
     schema: &NamespaceSchema,
     batch: &WriteBatch,
 ) -> Result<BoundWrite> {
     let (now, format_level) = (shared.clock.now(), shared.options.format_level);
     if !is_needed(Some(schema), batch) {
+        let _memory = shared
+            .growth
+            .try_reserve(name, added_bytes(schema, batch))?;
         return bind::bind(schema, batch, now, format_level);
     }
     let batch = identify_models(&shared.models, schema, batch.clone())?;
-    let draft = EmbeddingPlan::new(schema, &batch, now)?.draft(batch);
-    bind::bind(schema, &draft, now, format_level)
+    let plan = EmbeddingPlan::new(schema, &batch, now)?;
+    let _memory = shared
+        .growth
+        .try_reserve(name, added_bytes(&plan.schema, &batch))?;
+    bind::bind(schema, &plan.draft(batch), now, format_level)
 }
 
 /// Loads the local models of new embeddings, whose fingerprints depend on their files. Planning reports unknown ones.
 async fn load_declared_models(
     models: &Models,
-    schema: Option<&NamespaceSchema>,
+    schema: &NamespaceSchema,
     batch: &WriteBatch,
 ) -> Result<()> {
     for (source, attribute) in batch.schema.iter().flat_map(|spec| &spec.attributes) {
         if let Some(spec) = attribute.embed.as_ref().and_then(EmbedChange::spec)
-            && !schema.is_some_and(|schema| bind::is_declared(schema, source, spec))
+            && !bind::is_declared(schema, source, spec)
             && let Ok((model, _)) = models.embedder(&spec.model)
         {
             model.load().await?;
@@ -127,37 +234,56 @@ fn identify_models(
         .iter_mut()
         .flat_map(|spec| &mut spec.attributes)
     {
-        if let Some(EmbedChange::Declare(spec) | EmbedChange::Add(spec)) = &mut attribute.embed
-            && !bind::is_declared(schema, source, spec)
-        {
-            let within_attribute =
-                |error: Error| error.within(&format!("attribute `{source}`: `embed`"));
+        let Some(EmbedChange::Declare(spec) | EmbedChange::Add(spec)) = &mut attribute.embed else {
+            continue;
+        };
+        let within_attribute =
+            |error: Error| error.within(&format!("attribute `{source}`: `embed`"));
+        if bind::is_declared(schema, source, spec) {
+            let embeddings = schema.embeddings_of(source).map(|(_, embedding)| embedding);
+            for embedding in embeddings.filter(|embedding| embedding.model == spec.model) {
+                check_fingerprint(spec, &embedding.fingerprint).map_err(within_attribute)?;
+            }
+        } else {
             let (_, identity) = models.embedder(&spec.model).map_err(within_attribute)?;
+            check_fingerprint(spec, &identity.fingerprint).map_err(within_attribute)?;
             spec.identity = Some(identity);
         }
     }
     Ok(batch)
 }
 
-/// Finds the texts of a write, and refuses it now if its commit would for a reason that needs no stored document.
+/// Checks that a schema from elsewhere, and so the vectors that come with it, mean this model by its name.
+fn check_fingerprint(spec: &EmbedSpec, own_fingerprint: &str) -> Result<()> {
+    let Some(fingerprint) = spec
+        .fingerprint
+        .as_deref()
+        .filter(|fingerprint| *fingerprint != own_fingerprint)
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "model `{}` is not the one of this schema: expected fingerprint {fingerprint:.64}, found {own_fingerprint}: name a model with \
+         the same weights and prefixes, or leave out `fingerprint` and the vectors to have the texts embedded anew",
+        spec.model
+    );
+    Err(Error::new(
+        ErrorKind::InvalidRequest,
+        Code::ModelChanged,
+        message,
+    ))
+}
+
+/// Finds the texts of a write. Errors: `InvalidRequest` for its declarations; `TooLarge`.
 fn plan(
     shared: &NodeState,
-    name: &NamespaceName,
-    view: Option<&View>,
+    schema: &NamespaceSchema,
     batch: WriteBatch,
 ) -> Result<(EmbeddingPlan, WriteBatch)> {
-    let schema = view.map_or_else(Arc::default, |view| Arc::clone(&view.schema));
-    let (now, format_level) = (shared.clock.now(), shared.options.format_level);
-    let batch = identify_models(&shared.models, &schema, batch)?;
-    let plan = EmbeddingPlan::new(&schema, &batch, now)?;
+    let batch = identify_models(&shared.models, schema, batch)?;
+    let plan = EmbeddingPlan::new(schema, &batch, shared.clock.now())?;
     if plan.schema != *schema {
-        super::group::check_level(&plan.schema, format_level)?;
-    }
-    if plan.schema.vectors().len() > schema.vectors().len() {
-        shared
-            .quotas
-            .for_name(name)
-            .check_dimensions(&plan.schema)?;
+        super::group::check_level(&plan.schema, shared.options.format_level)?;
     }
     let (n_texts, max) = (plan.n_texts(), limits::EMBEDDED_ROWS_MAX);
     if n_texts > max {
@@ -167,104 +293,5 @@ fn plan(
         return Err(Error::new(ErrorKind::TooLarge, Code::TooLarge, message)
             .with_fact(Fact::Limit(max as u64)));
     }
-    if n_texts > 0 {
-        let draft = plan.draft(batch.clone());
-        match draft.operations {
-            None => drop(bind::bind(&schema, &draft, now, format_level)?),
-            Some(_) => drop(operations::fold(
-                &schema,
-                &draft,
-                now,
-                format_level,
-                |_| Ok(None),
-            )?),
-        }
-    }
     Ok((plan, batch))
-}
-
-/// Reads the stored text and vector of the documents whose texts may be unchanged.
-async fn read_stored(
-    namespace: &Namespace,
-    view: &Arc<View>,
-    target: &TargetPlan,
-) -> BTreeMap<DocId, Fields> {
-    let ids: BTreeSet<&DocId> = target
-        .texts
-        .iter()
-        .flat_map(|text| &text.stored_id)
-        .collect();
-    let ids: Vec<DocId> = ids.into_iter().cloned().collect();
-    let mut pair = NamespaceSchema::clone(&view.schema);
-    pair.attributes
-        .retain(|name, _| **name == *target.name || *name == target.embedding.source);
-    if ids.is_empty() || !pair.has_embeddings() {
-        return BTreeMap::new();
-    }
-    let read = async {
-        let documents = Documents::including_hidden(namespace, Arc::clone(view)).await?;
-        documents.with_schema(&pair).get(&ids).await
-    };
-    // This only saves calls. An upsert must not fail because a compaction has replaced a segment, or one is damaged.
-    let documents = read.await.unwrap_or_else(|error| {
-        tracing::info!(namespace = %namespace.name, error = error.chain(), "cannot read stored vectors, embedding all texts");
-        Vec::new()
-    });
-    let pairs = ids.into_iter().zip(documents);
-    pairs
-        .filter_map(|(id, fields)| Some((id, fields?)))
-        .collect()
-}
-
-/// Returns a vector for each text of a target: its document's own if the text is unchanged, otherwise the model's.
-async fn vectors_of(
-    shared: &NodeState,
-    target: &TargetPlan,
-    stored_documents: BTreeMap<DocId, Fields>,
-    meter: &ModelMeter,
-) -> Result<Vec<RawValue>> {
-    /// The origin of one vector.
-    enum Origin {
-        Stored(Arc<[f32]>),
-        /// The index of its text among the distinct ones that the model gets.
-        Model(usize),
-    }
-    let (mut origins, mut new_texts, mut indexes) = (Vec::new(), Vec::new(), BTreeMap::new());
-    for pending in &target.texts {
-        let fields = pending
-            .stored_id
-            .as_ref()
-            .and_then(|id| stored_documents.get(id));
-        let stored_pair = fields.and_then(|fields| {
-            fields
-                .get(&*target.embedding.source)
-                .zip(fields.get(&target.name))
-        });
-        origins.push(match stored_pair {
-            Some((Value::String(text), Value::Vector(vector))) if *text == pending.text => {
-                Origin::Stored(Arc::clone(vector))
-            }
-            _ => Origin::Model(*indexes.entry(&pending.text).or_insert_with(|| {
-                new_texts.push(Arc::clone(&pending.text));
-                new_texts.len() - 1
-            })),
-        });
-    }
-    let new_vectors = if new_texts.is_empty() {
-        Vec::new()
-    } else {
-        let model = shared.models.embedder_for(&target.embedding).await?;
-        model
-            .embed(&new_texts, TextRole::Document, target.dims, meter)
-            .await?
-    };
-    let bytes = origins.len() * target.dims as usize * size_of::<f32>();
-    let encode = move || {
-        let vectors = origins.iter().map(|origin| match origin {
-            Origin::Stored(vector) => raw::of_vector(vector),
-            Origin::Model(index) => raw::of_vector(&new_vectors[*index]),
-        });
-        vectors.collect()
-    };
-    shared.compute.run_sized(bytes as u64, encode).await
 }

@@ -1,6 +1,6 @@
 //! Reads a group's inputs from segments before evaluation: documents for patches and conditions, and filter matches.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
@@ -12,7 +12,7 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::filter::Columns;
 use crate::lsm::{TailLookup, indexing};
 use crate::maintain;
-use crate::namespace::{Log, Namespace, View, WriteLimits, WriteRequest};
+use crate::namespace::{Log, Namespace, Sizing, View, WriteLimits, WriteRequest};
 use crate::read;
 use crate::rows::{self, raw};
 use crate::types::document::{RawValue, WriteBatch};
@@ -43,6 +43,8 @@ pub(super) struct GroupInputs {
     /// The newest format level that this node may write.
     pub(super) format_level: u16,
     pub(super) allowance: Allowance,
+    /// The only documents that a request may write, by its position.
+    pub(super) writable_ids: BTreeMap<usize, Arc<BTreeSet<DocId>>>,
 }
 
 /// The ids that a request's filters match, ascending.
@@ -85,6 +87,7 @@ pub(super) async fn gather(
     namespace: &Arc<Namespace>,
     log: &Log,
     requests: &[WriteRequest],
+    sizing: Sizing,
 ) -> Result<GroupInputs> {
     let mut inputs = GroupInputs {
         max_bytes: namespace.shared.options.write_limits.stored_bytes,
@@ -105,7 +108,7 @@ pub(super) async fn gather(
         add_matched(namespace, &mut inputs, log, &view, &first_request.batch).await?;
     }
     let list_named_ids = || Ok(Vec::from_iter(ids_not_in_tail(log, requests, named_ids)?));
-    inputs.allowance = Allowance::read(namespace, log, list_named_ids).await?;
+    inputs.allowance = Allowance::read_by(sizing, namespace, log, list_named_ids).await?;
     if let Some(filter_matches) = inputs
         .filter_matches
         .as_ref()

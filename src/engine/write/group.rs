@@ -1,5 +1,6 @@
 //! Evaluates a group of requests against one state and builds their single log entry. Pure.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
@@ -10,7 +11,7 @@ use super::embed::has_documents;
 use super::gather::{DocumentLookup, GroupInputs};
 use super::operations;
 use super::quota::Growth;
-use super::stage::{Changes, NewestVersion, RequestStager};
+use super::stage::{Changes, NewestVersion, RequestStager, written_ids};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::Effects;
 use crate::format::wal::Body;
@@ -108,7 +109,7 @@ pub(super) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    fn new(
+    pub(super) fn new(
         state: &'a State,
         tail: &'a Tail,
         inputs: &'a GroupInputs,
@@ -133,7 +134,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn add(&mut self, request: &WriteRequest) -> Disposition {
+    pub(super) fn add(&mut self, request: &WriteRequest) -> Disposition {
         let position = self.n_requests;
         self.n_requests += 1;
         if self.is_purge {
@@ -285,6 +286,9 @@ impl<'a> Draft<'a> {
         if self.overwrites_another_key(&changes) {
             return Ok(None);
         }
+        if let Some(ids) = self.inputs.writable_ids.get(&position) {
+            changes.check_written_ids(ids)?;
+        }
         let footprint = self.check_quotas(batch, &bound_write, &changes)?;
         let Changes {
             newest_versions,
@@ -337,8 +341,10 @@ impl<'a> Draft<'a> {
         changes: &Changes,
     ) -> Result<Footprint> {
         let allowance = &self.inputs.allowance;
-        if bound_write.schema.vectors().len() > self.schema.vectors().len() {
-            allowance.quotas.check_dimensions(&bound_write.schema)?;
+        if bound_write.schema_changed {
+            allowance
+                .quotas
+                .check_new_dimensions(&self.schema, &bound_write.schema)?;
         }
         // Soft deletes and expiry rewrite rows, but are ways to make room.
         let mut patched_attributes = batch.patches.iter().flat_map(|patch| &patch.attributes);
@@ -403,6 +409,11 @@ impl<'a> Draft<'a> {
     /// The schema after the requests so far.
     pub(super) fn schema(&self) -> &NamespaceSchema {
         &self.schema
+    }
+
+    /// The documents that the requests so far store.
+    pub(super) fn written_ids(&self) -> BTreeSet<DocId> {
+        written_ids(&self.newest_versions)
     }
 
     /// The predicates that hide documents from this group.

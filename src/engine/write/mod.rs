@@ -15,14 +15,17 @@ pub(crate) mod embed;
 mod forward;
 mod gather;
 mod group;
+pub(crate) mod growth;
 mod operations;
 mod pressure;
 mod purge;
 mod quota;
+pub(crate) mod rehearsal;
 mod replace;
 mod stage;
 #[cfg(test)]
 mod tests;
+mod vectors;
 pub(crate) mod widen;
 
 use std::collections::BTreeMap;
@@ -37,7 +40,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::Entry;
 use crate::lsm::state::Lifecycle;
 use crate::maintain;
-use crate::namespace::{Forwarder, Namespace, WriteReply, WriteRequest};
+use crate::namespace::{Forwarder, Namespace, WriteReply, WriteRequest, WriteTerms};
 use crate::runtime::CpuShare;
 use crate::telemetry::Span;
 use crate::types::WalSeq;
@@ -45,9 +48,10 @@ use crate::types::document::WriteOutcome;
 
 pub(crate) use self::authors::Selection;
 pub(crate) use self::bulk::{Run, RunBuffer, commit_run, draft_segment, needs_log};
-pub(crate) use self::creation::check_first_write;
+pub(crate) use self::creation::{FirstWrite, check_first_write, may_create};
 pub(crate) use self::forward::forward;
 pub(crate) use self::replace::{Replacement, replace};
+pub(crate) use self::vectors::PaidVectors;
 
 /// Writes one request: resolves once it is durable and visible to every strong read.
 ///
@@ -56,7 +60,16 @@ pub(crate) async fn write(
     namespace: &Arc<Namespace>,
     request: WriteRequest,
 ) -> Result<WriteOutcome> {
-    match submit(namespace, request.clone(), None).await {
+    write_on_terms(namespace, request, WriteTerms::default()).await
+}
+
+/// Like [`write`], for a request that this server has prepared.
+pub(crate) async fn write_on_terms(
+    namespace: &Arc<Namespace>,
+    request: WriteRequest,
+    terms: WriteTerms,
+) -> Result<WriteOutcome> {
+    match submit(namespace, request.clone(), terms, None).await {
         Err(refusal) if refusal.kind() == ErrorKind::InvalidRequest => {
             write_with_casts(namespace, request, refusal).await
         }
@@ -68,6 +81,7 @@ pub(crate) async fn write(
 pub(crate) async fn submit(
     namespace: &Arc<Namespace>,
     request: WriteRequest,
+    terms: WriteTerms,
     forwarder: Option<Forwarder>,
 ) -> Result<WriteOutcome> {
     let shared = &namespace.shared;
@@ -80,6 +94,7 @@ pub(crate) async fn submit(
         sender,
         span: Span::child("write"),
         forwarder,
+        terms,
     };
     if namespace.enqueue(request, reply)? {
         shared

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::error::Result;
+use crate::error::{Error, Fact, Result};
 use crate::lsm::{Tail, TailLookup};
-use crate::namespace::{Log, Namespace};
+use crate::namespace::{Log, Namespace, Sizing};
 use crate::read;
 use crate::types::quota::{Footprint, Quotas};
 use crate::types::{DocId, NamespaceSchema};
@@ -29,9 +29,24 @@ pub(super) struct Growth {
     bytes: u64,
 }
 
+/// Whether an error is the refusal of `max_storage_bytes`. After an upper bound of the size, only the exact one may decide that.
+pub(super) fn exceeds_storage(error: &Error) -> bool {
+    error.facts().contains(&Fact::Quota("max_storage_bytes"))
+}
+
 impl Allowance {
     /// Reads the size, and looks up `ids`, if a quota needs them. Errors: from the readers. Cancel safe.
     pub(super) async fn read(
+        namespace: &Arc<Namespace>,
+        log: &Log,
+        ids: impl FnOnce() -> Result<Vec<DocId>> + Send,
+    ) -> Result<Self> {
+        Self::read_by(Sizing::Exact, namespace, log, ids).await
+    }
+
+    /// Like `read`, with a choice of how the bytes are counted.
+    pub(super) async fn read_by(
+        sizing: Sizing,
         namespace: &Arc<Namespace>,
         log: &Log,
         ids: impl FnOnce() -> Result<Vec<DocId>> + Send,
@@ -45,7 +60,7 @@ impl Allowance {
             return Ok(allowance);
         }
         let view = namespace.view();
-        allowance.footprint = Box::pin(namespace.footprint(&view)).await?;
+        allowance.footprint = namespace.footprint_by(sizing, &view).await?;
         if !log.state.segments.is_empty() {
             for ids in ids()?.chunks(read::ids_at_once(&view)) {
                 let documents = read::stored_documents(namespace, &view, ids, &[]).await?;

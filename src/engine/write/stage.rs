@@ -1,11 +1,13 @@
 //! Stages one request on top of its group: all changes are computed before any is applied.
 
+use std::collections::BTreeSet;
+
 use arrow_array::RecordBatch;
 
 use super::bind::{BoundCondition, BoundPatches, BoundWrite};
 use super::gather::FilterMatches;
 use super::group::Draft;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::rows;
 use crate::types::document::{Document, WriteBatch, WriteOutcome};
 use crate::types::system::Cutoffs;
@@ -31,6 +33,32 @@ pub(super) struct Changes {
     /// Rows to append to the group's.
     pub(super) batches: Vec<RecordBatch>,
     pub(super) outcome: WriteOutcome,
+}
+
+impl Changes {
+    /// Checks that a request stores only documents whose texts it has embedded.
+    ///
+    /// Errors: `Unavailable` with code `schema_changed`, after which the write must be prepared again.
+    pub(super) fn check_written_ids(&self, writable_ids: &BTreeSet<DocId>) -> Result<()> {
+        if written_ids(&self.newest_versions).is_subset(writable_ids) {
+            return Ok(());
+        }
+        let message = "the documents that the write changes have changed since it was embedded: send it again";
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            Code::SchemaChanged,
+            message,
+        ))
+    }
+}
+
+/// The ids whose newest version is a row.
+#[allow(clippy::disallowed_methods, reason = "the set is sorted")]
+pub(super) fn written_ids(versions: &RowMap<DocId, NewestVersion>) -> BTreeSet<DocId> {
+    let rows = versions
+        .iter()
+        .filter(|(_, version)| matches!(version, NewestVersion::Row { .. }));
+    rows.map(|(id, _)| id.clone()).collect()
 }
 
 /// A patch of one document: its id, its row among the patches, the document as the request has it.

@@ -12,6 +12,7 @@ use super::AppState;
 use super::authorize::bearer;
 use super::error::{Problem, Reply};
 use super::unserved::check_enabled;
+use crate::engine::describe::ModelState;
 use crate::error::Error;
 
 /// 200 as long as the process responds.
@@ -19,12 +20,15 @@ pub(super) async fn live() -> Response {
     Json(Status::OK).into_response()
 }
 
-/// 200 once requests can be served, else 503.
+/// 200 once requests can be served, and the local models run; else 503.
 pub(super) async fn ready(State(state): State<AppState>) -> Response {
-    if state.is_ready() {
-        return Json(Status::OK).into_response();
+    if !state.is_ready() {
+        return Problem::from(Error::unavailable("the node is not ready to serve")).into_response();
     }
-    Problem::from(Error::unavailable("the node is not ready to serve")).into_response()
+    match state.check_models() {
+        Ok(()) => Json(Status::OK).into_response(),
+        Err(error) => Problem::from(error).into_response(),
+    }
 }
 
 /// Diagnostics of a server.
@@ -36,11 +40,13 @@ pub(super) struct HealthReply<'a> {
     cache: CacheHealth,
     /// Number of manifests whose stored bytes differ from their state.
     divergence_alarms: u64,
+    /// The local models.
+    models: Vec<ModelHealth<'a>>,
     /// Number of open namespaces.
     namespaces_open: u64,
     /// Number of objects quarantined as damaged.
     quarantined_objects: u64,
-    /// Whether the server accepts requests.
+    /// Whether the server accepts requests, and its local models run.
     ready: bool,
     /// Number of segments, as in `elacsym_segments`.
     segments: u64,
@@ -66,6 +72,36 @@ struct CacheHealth {
     block_bytes: u64,
     /// Bytes for blocks and for decoded indexes.
     capacity_bytes: u64,
+}
+
+/// A model that the server runs itself.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct ModelHealth<'a> {
+    /// The error, if it has failed to load.
+    error: Option<&'a str>,
+    /// The name of the model.
+    name: &'a str,
+    /// `loading`, `failed` or `ready`.
+    state: &'static str,
+    /// The settings that were guessed, and those of its files that are not followed.
+    warnings: &'a [String],
+}
+
+impl<'a> ModelHealth<'a> {
+    fn new((name, state): &'a (String, ModelState)) -> Self {
+        let (state, error, warnings) = match state {
+            ModelState::Loading => ("loading", None, &[][..]),
+            ModelState::Failed(message) => ("failed", Some(message.as_str()), &[][..]),
+            ModelState::Ready(warnings) => ("ready", None, warnings.as_slice()),
+        };
+        Self {
+            error,
+            name,
+            state,
+            warnings,
+        }
+    }
 }
 
 /// The health of the object store.
@@ -104,15 +140,20 @@ struct UnreadableNamespace<'a> {
     object: &'a str,
 }
 
-/// Diagnostics; 503 if the store is failing or rejects writes. Also reports `degraded` if a namespace is unreadable.
+/// Diagnostics; 503 if the store is failing or rejects writes. Also reports `degraded` if a namespace is unreadable,
+/// or a local model cannot be loaded.
 pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) -> Response {
     let NodeHealth {
         details: health,
         has_unreadable_namespaces,
     } = state.health(bearer(&headers)).await;
+    let models: Vec<ModelHealth> = health.models.iter().map(ModelHealth::new).collect();
+    let has_failed_model = models.iter().any(|model| model.error.is_some());
     let (status, summary) = match (health.store_ok, &health.store_write_error) {
         // Other namespaces are still served, and a restart would not help.
-        (true, None) if has_unreadable_namespaces => (StatusCode::OK, "degraded"),
+        (true, None) if has_unreadable_namespaces || has_failed_model => {
+            (StatusCode::OK, "degraded")
+        }
         (true, None) => (StatusCode::OK, "OK"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "degraded"),
     };
@@ -130,9 +171,10 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
         segments: health.segments,
         wal_bytes: health.wal_bytes,
         divergence_alarms: health.divergence_alarms,
+        models,
         namespaces_open: health.namespaces_open,
         quarantined_objects: health.quarantined_objects,
-        ready: state.is_ready(),
+        ready: state.is_ready() && state.check_models().is_ok(),
         status: summary,
         store: StoreHealth {
             error: health.store_error.as_deref(),

@@ -5,12 +5,20 @@
 use serde_json::Value;
 
 use crate::config::Secret;
-use crate::error::{Code, Error, ErrorKind};
+use crate::error::{Code, Error, ErrorKind, Fact};
 
 /// Characters of a provider's message that an error quotes.
 const QUOTED_CHARS_MAX: usize = 300;
 /// The delay that clients are told if the provider names none, milliseconds.
 const DEFAULT_RETRY_AFTER_MS: u64 = 1_000;
+/// The longest delay that is passed on, milliseconds. A provider's limit may be raised long before the day that it names.
+const RETRY_AFTER_MS_MAX: u64 = 300_000;
+const REFUSED_INPUT: Fact = Fact::Refused("input");
+
+/// Whether a model has refused the texts of a call, so that it may accept others.
+pub fn refuses_input(error: &Error) -> bool {
+    error.facts().contains(&REFUSED_INPUT)
+}
 
 /// The failure of one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +29,9 @@ pub(super) enum Failure {
     Outage(String, Option<u64>),
     /// The response is not what the API describes. Paying for another is left to the client.
     InvalidResponse(String),
-    /// The same call would fail again.
+    /// The same texts would fail again.
+    BadInput(String),
+    /// Any call would fail again.
     Refusal(String),
     /// The files or the settings of a local model do not make one.
     Unusable(String),
@@ -43,7 +53,7 @@ impl Failure {
             429 => Self::RateLimit(retry_after_ms),
             408 | 409 | 500.. => Self::Outage(format!("status {status}"), retry_after_ms),
             // Only these concern the input. The messages of the others describe the operator's account.
-            400 | 413 | 422 => Self::Refusal(format!("status {status}{}", quote(&json, key))),
+            400 | 413 | 422 => Self::BadInput(format!("status {status}{}", quote(&json, key))),
             _ => Self::Refusal(format!(
                 "status {status}: check its `url`, `model` and key in the server's settings"
             )),
@@ -54,7 +64,9 @@ impl Failure {
     pub(super) fn retry_after_ms(&self) -> Option<u64> {
         match self {
             Self::RateLimit(delay_ms) | Self::Outage(_, delay_ms) => Some(delay_ms.unwrap_or(0)),
-            Self::InvalidResponse(_) | Self::Refusal(_) | Self::Unusable(_) => None,
+            Self::InvalidResponse(_) | Self::BadInput(_) | Self::Refusal(_) | Self::Unusable(_) => {
+                None
+            }
         }
     }
 
@@ -64,7 +76,7 @@ impl Failure {
             Self::RateLimit(_) => "rate_limited",
             Self::Outage(..) => "unavailable",
             Self::InvalidResponse(_) => "invalid",
-            Self::Refusal(_) | Self::Unusable(_) => "refused",
+            Self::BadInput(_) | Self::Refusal(_) | Self::Unusable(_) => "refused",
         }
     }
 
@@ -74,18 +86,26 @@ impl Failure {
         };
         let unavailable =
             |problem: &str| error(ErrorKind::Unavailable, Code::ModelUnavailable, problem);
+        let capped = |delay_ms: Option<u64>| {
+            delay_ms
+                .unwrap_or(DEFAULT_RETRY_AFTER_MS)
+                .min(RETRY_AFTER_MS_MAX)
+        };
         match self {
             Self::RateLimit(delay_ms) => error(
                 ErrorKind::QuotaExceeded,
                 Code::ModelRateLimited,
                 "is at its provider's rate limit: try again later",
             )
-            .with_retry_after_ms(delay_ms.unwrap_or(DEFAULT_RETRY_AFTER_MS)),
+            .with_retry_after_ms(capped(delay_ms)),
             Self::Outage(problem, delay_ms) => unavailable(&format!("is unavailable: {problem}"))
-                .with_retry_after_ms(delay_ms.unwrap_or(DEFAULT_RETRY_AFTER_MS)),
+                .with_retry_after_ms(capped(delay_ms)),
             Self::InvalidResponse(problem) => {
                 unavailable(&format!("gave an invalid response: {problem}"))
             }
+            Self::BadInput(problem) => Self::Refusal(problem)
+                .into_error(model)
+                .with_fact(REFUSED_INPUT),
             Self::Refusal(problem) => error(
                 ErrorKind::InvalidRequest,
                 Code::ModelRefused,

@@ -21,18 +21,30 @@ mod transport;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use self::endpoint::ModelEndpoint;
-pub use self::meter::ModelMeter;
-pub use self::model::{Model, ModelContext};
+pub use self::failure::refuses_input;
+pub use self::meter::{ModelMeter, TokenEstimate, TokenQuota};
+pub use self::model::{Model, ModelContext, ModelState, PartialEmbedding};
 pub use self::texts::TextRole;
 use crate::config::ModelSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::runtime::clock::sleep_ms;
 use crate::types::embedding::{Embedding, ModelIdentity};
+pub use crate::types::quota::exceeds_whole_quota;
+
+/// Limits of the wait between two attempts to load a model, milliseconds.
+const LOAD_DELAY_MS_FIRST: u64 = 1_000;
+const LOAD_DELAY_MS_MAX: u64 = 60_000;
 
 /// The models of a node, by name.
 #[derive(Debug)]
-pub struct Models(BTreeMap<String, Model>);
+pub struct Models {
+    by_name: BTreeMap<String, Model>,
+    /// Whether the local ones are loaded ahead of their use.
+    are_required: AtomicBool,
+}
 
 impl Models {
     /// Creates the models of validated settings. Calls none of them.
@@ -44,20 +56,53 @@ impl Models {
                 Model::new(settings.clone(), Arc::clone(&context)),
             )
         };
-        Self(settings.iter().map(entry).collect())
+        Self {
+            by_name: settings.iter().map(entry).collect(),
+            are_required: AtomicBool::new(false),
+        }
     }
 
     /// Whether the settings name no model.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.by_name.is_empty()
     }
 
-    /// Loads the local models, so that no request has to wait for a download. A failure is logged, and the next call tries again.
+    /// Makes the node's readiness wait for the local models, which [`Self::load_all`] must then load.
+    pub fn require_all(&self) {
+        self.are_required.store(true, Ordering::Relaxed);
+    }
+
+    /// The first local model that is required and does not run yet.
+    pub fn first_unready(&self) -> Option<(&str, ModelState)> {
+        let mut states = self
+            .states()
+            .filter(|_| self.are_required.load(Ordering::Relaxed));
+        states.find(|(_, state)| !matches!(state, ModelState::Ready(_)))
+    }
+
+    /// The states of the local models.
+    pub fn states(&self) -> impl Iterator<Item = (&str, ModelState)> {
+        let models = self.by_name.iter();
+        models.filter_map(|(name, model)| Some((name.as_str(), model.state()?)))
+    }
+
+    /// Loads the local models, so that no request has to wait for a download. Tries until all run, since a node that is not ready
+    /// gets no request that would. Cancel safe.
     pub async fn load_all(&self) {
-        for (name, model) in &self.0 {
-            if let Err(error) = model.load().await {
-                tracing::warn!(model = name, error = error.chain(), "cannot load a model");
+        let mut delay_ms = LOAD_DELAY_MS_FIRST;
+        loop {
+            let mut has_failed = false;
+            for (name, model) in &self.by_name {
+                if let Err(error) = model.load().await {
+                    tracing::warn!(model = name, error = error.chain(), "cannot load a model");
+                    has_failed = true;
+                }
             }
+            if !has_failed {
+                return;
+            }
+            sleep_ms(delay_ms).await;
+            delay_ms = (2 * delay_ms).min(LOAD_DELAY_MS_MAX);
         }
     }
 
@@ -65,7 +110,7 @@ impl Models {
     ///
     /// Errors: `InvalidRequest` with code `model_not_found`.
     pub fn embedder(&self, name: &str) -> Result<(&Model, ModelIdentity)> {
-        let model = self.0.get(name);
+        let model = self.by_name.get(name);
         model
             .and_then(|model| Some((model, model.identity()?)))
             .ok_or_else(|| self.not_found(name, true))
@@ -95,13 +140,16 @@ impl Models {
 
     /// Finds a reranking model. Errors: `InvalidRequest` with code `model_not_found`.
     pub fn reranker(&self, name: &str) -> Result<&Model> {
-        let model = self.0.get(name).filter(|model| model.identity().is_none());
+        let model = self
+            .by_name
+            .get(name)
+            .filter(|model| model.identity().is_none());
         model.ok_or_else(|| self.not_found(name, false))
     }
 
     fn not_found(&self, name: &str, embeds: bool) -> Error {
         let models = self
-            .0
+            .by_name
             .iter()
             .filter(|(_, model)| model.identity().is_some() == embeds);
         let names: Vec<String> = models.map(|(name, _)| format!("`{name}`")).collect();

@@ -1,25 +1,27 @@
 //! The calls to one model: in batches, a bounded number at a time, and repeated as the provider asks.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use super::api;
 use super::endpoint::{self, ModelEndpoint};
-use super::failure::Failure;
+use super::failure::{Failure, refuses_input};
 #[cfg(feature = "local-models")]
 use super::local::LocalModel;
-use super::meter::ModelMeter;
+use super::meter::{ModelMeter, TokenEstimate};
 #[cfg(not(feature = "local-models"))]
 use super::no_local::LocalModel;
 use super::texts::{self, TextRole};
 use super::transport::Transport;
 use crate::boxed;
 use crate::config::{ModelApi, ModelSettings};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::runtime::{ComputePool, FairSemaphore, SemaphoreLimits};
 use crate::store::retry::RetryPolicy;
@@ -36,8 +38,8 @@ const BACKOFF_MS_MAX: u64 = 4_000;
 /// Allowance in a response for each number, in indented JSON, and for all that is neither a number nor a text, bytes.
 const NUMBER_BYTES_MAX: usize = 64;
 const ENVELOPE_BYTES_MAX: usize = 1 << 20;
-/// The estimate for a provider that reports no tokens.
-const BYTES_PER_TOKEN: usize = 4;
+/// A text that every working model accepts.
+const HARMLESS_TEXT: &str = "a";
 
 /// The dependencies that all models share.
 #[derive(Debug)]
@@ -54,10 +56,37 @@ pub struct ModelContext {
     pub endpoint: Option<Arc<dyn ModelEndpoint>>,
 }
 
+/// The state of a local model.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ModelState {
+    /// It is being downloaded or read, or nothing has asked for it yet.
+    Loading,
+    /// The last attempt to load it has failed with this message.
+    Failed(String),
+    /// It runs, though its files may have settings that it does not follow, each with a warning.
+    Ready(Vec<String>),
+}
+
+/// The vectors that a model has made before it refused a text.
+#[derive(Debug)]
+pub struct PartialEmbedding {
+    /// The vector of each text. Only after a refusal are some missing.
+    pub vectors: Vec<Option<Vec<f32>>>,
+    /// The index of the refused text, and the error.
+    pub refusal: Option<(usize, Error)>,
+}
+
+/// The findings that the batches of one request share.
+#[derive(Default)]
+struct Findings {
+    has_accepted: AtomicBool,
+    has_refused: AtomicBool,
+}
+
 /// A model of the settings.
 ///
-/// Its calls fail with `InvalidRequest` if the provider refuses them, `QuotaExceeded` at its rate limit, and otherwise with
-/// `Unavailable`. They are cancel safe.
+/// Its calls fail with `InvalidRequest` if the provider refuses them, `QuotaExceeded` at its rate limit or the meter's quota, and
+/// otherwise with `Unavailable`. They are cancel safe.
 #[derive(Debug)]
 pub struct Model {
     settings: ModelSettings,
@@ -66,11 +95,20 @@ pub struct Model {
     transport: Transport,
     permits: FairSemaphore,
     local: OnceCell<LocalModel>,
+    load_error: Mutex<Option<String>>,
 }
 
 /// The calls that one queue may have in flight. The rest is kept for others, which then need not wait for a slow call to end.
 fn share_of(max_concurrent: usize) -> usize {
     (max_concurrent - max_concurrent.div_ceil(4)).max(1)
+}
+
+/// Turns a refusal of the input into one of the call.
+fn without_blame(error: Error) -> Error {
+    if refuses_input(&error) {
+        return Error::new(error.kind(), error.code(), error.message());
+    }
+    error
 }
 
 impl Model {
@@ -85,6 +123,7 @@ impl Model {
             }),
             transport: Transport::default(),
             local: OnceCell::new(),
+            load_error: Mutex::default(),
             settings,
             context,
         }
@@ -113,8 +152,31 @@ impl Model {
             .get_or_try_init(|| Box::pin(LocalModel::load(&self.settings)));
         let local = local
             .await
-            .map_err(|failure| failure.into_error(&self.settings.name))?;
+            .map_err(|failure| failure.into_error(&self.settings.name))
+            .inspect_err(|error| *self.load_error.lock() = Some(error.message().to_owned()))?;
         Ok(Some(local))
+    }
+
+    /// The state of a local model; `None` for one behind an API.
+    pub(super) fn state(&self) -> Option<ModelState> {
+        let state = match (self.local.get(), self.load_error.lock().clone()) {
+            (Some(local), _) => ModelState::Ready(local.warnings.clone()),
+            (None, Some(message)) => ModelState::Failed(message),
+            (None, None) => ModelState::Loading,
+        };
+        (self.settings.api == ModelApi::Local).then_some(state)
+    }
+
+    /// Estimates the tokens of texts as they would be sent.
+    pub fn estimate(&self, texts: &[Arc<str>], role: TextRole) -> TokenEstimate {
+        let tokens = texts.iter().map(|text| {
+            let [prefix, text] = texts::parts(&self.settings, role, text);
+            texts::n_tokens(prefix.len() + text.len())
+        });
+        TokenEstimate {
+            n_tokens: tokens.sum(),
+            n_texts: texts.len(),
+        }
     }
 
     /// Returns a finite vector of `dims` dimensions for each text, in order.
@@ -126,38 +188,128 @@ impl Model {
         dims: u32,
         meter: &ModelMeter,
     ) -> Result<Vec<Vec<f32>>> {
-        let (api, clock) = (self.settings.api, &self.context.clock);
-        let (began_ms, local) = (clock.monotonic_ms(), self.local().await?);
-        let embed_batch = |batch: Vec<String>| async move {
-            let n_texts = batch.len();
-            let (vectors, tokens) = match local {
-                Some(local) => {
-                    self.call_local(n_texts, local.embed(batch, role, dims))
-                        .await?
-                }
-                None => {
-                    let request = api::embed_request(&self.settings, &batch, role, dims);
-                    let parse = move |body: &[u8]| api::parse_vectors(api, body, n_texts, dims);
-                    let (vectors, tokens) = self
-                        .call(&request, n_texts, dims as usize, parse, meter)
-                        .await?;
-                    let estimates = batch
-                        .iter()
-                        .map(|text| text.len().div_ceil(BYTES_PER_TOKEN) as u64);
-                    (vectors, tokens.unwrap_or_else(|| estimates.sum()))
-                }
-            };
-            meter.add_embedding(tokens, 0);
-            let tokens_total = &self.context.metrics.tokens_total;
-            tokens_total
-                .with_label_values(&[&self.settings.name])
-                .inc_by(tokens);
-            Ok(vectors)
+        let embed_batch = |batch| self.embed_batch(batch, role, dims, meter);
+        self.embed_by(texts, role, meter, embed_batch).await
+    }
+
+    /// Embeds documents up to one that the model refuses, which it finds by halving the refused call. Calls in flight may finish,
+    /// so that nothing is paid for in vain. A provider that takes fewer texts a call than the settings say refuses none.
+    ///
+    /// Errors: as `embed`, but never a refusal of the input.
+    #[boxed]
+    pub async fn embed_until_refusal(
+        &self,
+        texts: &[Arc<str>],
+        dims: u32,
+        meter: &ModelMeter,
+    ) -> Result<PartialEmbedding> {
+        let findings = Findings::default();
+        let embed_batch = |batch| self.embed_in_halves(batch, dims, meter, &findings);
+        let outcomes = self
+            .embed_by(texts, TextRole::Document, meter, embed_batch)
+            .await?;
+        let mut embedding = PartialEmbedding {
+            vectors: Vec::with_capacity(texts.len()),
+            refusal: None,
         };
-        let vectors = self.in_batches("embed", texts, role, embed_batch).await?;
-        if !texts.is_empty() {
-            meter.add_embedding(0, clock.monotonic_ms().saturating_sub(began_ms));
+        for (index, outcome) in outcomes.into_iter().enumerate() {
+            let vector = outcome.transpose().unwrap_or_else(|error| {
+                embedding.refusal.get_or_insert((index, error));
+                None
+            });
+            embedding.vectors.push(vector);
         }
+        Ok(embedding)
+    }
+
+    /// Runs `work` on each batch, once the quota has admitted all of them, and meters the time.
+    async fn embed_by<T: Send, F: Future<Output = Result<Vec<T>>> + Send>(
+        &self,
+        texts: &[Arc<str>],
+        role: TextRole,
+        meter: &ModelMeter,
+        work: impl Fn(Vec<String>) -> F + Send + Sync,
+    ) -> Result<Vec<T>> {
+        meter.reserve(self.estimate(texts, role))?;
+        let began_ms = self.context.clock.monotonic_ms();
+        let results = self.in_batches("embed", texts, role, work).await?;
+        if !texts.is_empty() {
+            meter.add_embedding(
+                0,
+                self.context.clock.monotonic_ms().saturating_sub(began_ms),
+            );
+        }
+        Ok(results)
+    }
+
+    /// Returns the vector or the refusal of each text, and `None` for those that were left after a refusal.
+    async fn embed_in_halves(
+        &self,
+        batch: Vec<String>,
+        dims: u32,
+        meter: &ModelMeter,
+        findings: &Findings,
+    ) -> Result<Vec<Option<Result<Vec<f32>>>>> {
+        let embed = |texts| self.embed_batch(texts, TextRole::Document, dims, meter);
+        let (mut outcomes, mut parts) = (Vec::new(), vec![&batch[..]]);
+        while let Some(part) = parts.pop()
+            && !findings.has_refused.load(Ordering::Relaxed)
+        {
+            match embed(part.to_vec()).await {
+                Ok(vectors) => {
+                    findings.has_accepted.store(true, Ordering::Relaxed);
+                    outcomes.extend(vectors.into_iter().map(|vector| Some(Ok(vector))));
+                }
+                Err(error) if !refuses_input(&error) => return Err(error),
+                Err(_) if part.len() > 1 => {
+                    let (first_half, second_half) = part.split_at(part.len() / 2);
+                    parts.extend([second_half, first_half]);
+                }
+                Err(error) => {
+                    findings.has_refused.store(true, Ordering::Relaxed);
+                    // Some providers answer a wrong key or parameter like a bad text. A load would then skip every row.
+                    if !findings.has_accepted.load(Ordering::Relaxed) {
+                        let probe = embed(vec![HARMLESS_TEXT.to_owned()]).await;
+                        probe.map_err(without_blame)?;
+                    }
+                    outcomes.push(Some(Err(error)));
+                }
+            }
+        }
+        outcomes.resize_with(batch.len(), || None);
+        Ok(outcomes)
+    }
+
+    /// Embeds the texts of one call.
+    async fn embed_batch(
+        &self,
+        batch: Vec<String>,
+        role: TextRole,
+        dims: u32,
+        meter: &ModelMeter,
+    ) -> Result<Vec<Vec<f32>>> {
+        let (api, n_texts) = (self.settings.api, batch.len());
+        let n_estimated = batch.iter().map(|text| texts::n_tokens(text.len())).sum();
+        let local = self.local().await?;
+        let call = async {
+            if let Some(local) = local {
+                return self
+                    .call_local(n_texts, local.embed(batch, role, dims))
+                    .await;
+            }
+            let request = api::embed_request(&self.settings, &batch, role, dims);
+            let parse = move |body: &[u8]| api::parse_vectors(api, body, n_texts, dims);
+            let (vectors, tokens) = self
+                .call(&request, n_texts, dims as usize, parse, meter)
+                .await?;
+            Ok((vectors, tokens.unwrap_or(n_estimated)))
+        };
+        let (vectors, tokens) = meter.spend(n_estimated, call).await?;
+        meter.add_embedding(tokens, 0);
+        let tokens_total = &self.context.metrics.tokens_total;
+        tokens_total
+            .with_label_values(&[&self.settings.name])
+            .inc_by(tokens);
         Ok(vectors)
     }
 
@@ -170,20 +322,33 @@ impl Model {
         meter: &ModelMeter,
     ) -> Result<Vec<f64>> {
         let query = &texts::parts(&self.settings, TextRole::Query, query).concat();
+        // The model reads the query again with each document.
+        let query_tokens = texts::n_tokens(query.len());
+        let mut estimate = self.estimate(documents, TextRole::Document);
+        estimate.n_tokens += query_tokens * documents.len() as u64;
+        meter.reserve(estimate)?;
         let local = self.local().await?;
         let score_batch = |batch: Vec<String>| async move {
             let n_documents = batch.len();
-            let scores = match local {
-                Some(local) => {
-                    self.call_local(n_documents, local.rerank(query, batch))
-                        .await?
-                }
-                None => {
-                    let request = api::rerank_request(&self.settings, query, &batch);
-                    let parse = move |body: &[u8]| api::parse_scores(body, n_documents);
-                    self.call(&request, n_documents, 1, parse, meter).await?
-                }
+            let tokens = batch
+                .iter()
+                .map(|text| query_tokens + texts::n_tokens(text.len()));
+            let n_tokens = tokens.sum();
+            let call = async {
+                let scores = match local {
+                    Some(local) => {
+                        self.call_local(n_documents, local.rerank(query, batch))
+                            .await?
+                    }
+                    None => {
+                        let request = api::rerank_request(&self.settings, query, &batch);
+                        let parse = move |body: &[u8]| api::parse_scores(body, n_documents);
+                        self.call(&request, n_documents, 1, parse, meter).await?
+                    }
+                };
+                Ok((scores, n_tokens))
             };
+            let (scores, _) = meter.spend(n_tokens, call).await?;
             meter.add_reranked(n_documents);
             Ok(scores)
         };

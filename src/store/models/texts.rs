@@ -4,6 +4,14 @@ use std::ops::Range;
 
 use crate::config::ModelSettings;
 
+/// The estimate before a call, and for a provider that reports no tokens.
+const BYTES_PER_TOKEN: usize = 4;
+
+/// The estimated tokens of a text of this size.
+pub(super) fn n_tokens(n_bytes: usize) -> u64 {
+    n_bytes.div_ceil(BYTES_PER_TOKEN) as u64
+}
+
 /// The side of a search that a text is on. Many models embed the two differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TextRole {

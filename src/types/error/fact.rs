@@ -58,6 +58,8 @@ pub enum Fact {
     Conflicts(u64),
     /// The first ids of those documents, separated by commas.
     Ids(String),
+    /// The part of a call that a model has refused.
+    Refused(&'static str),
 }
 
 impl Fact {
@@ -89,6 +91,7 @@ impl Fact {
             Self::OldestSeq(value) => ("oldest_seq", value),
             Self::Conflicts(value) => ("conflicts", value),
             Self::Ids(value) => ("ids", value),
+            Self::Refused(value) => ("refused", value),
         }
     }
 }

@@ -4,11 +4,15 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
+use super::multi_vector::encoded_list;
 use super::{AttributeType, NamespaceSchema};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 
 /// The largest limit on the namespaces of one creator, whose record lists them all.
 pub const NAMESPACE_LIMIT_MAX: u64 = 10_000;
+
+/// The name of the quota of tokens, in errors.
+pub const TOKEN_QUOTA: &str = "max_tokens_per_hour";
 
 /// The quotas of a namespace; `None` is unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
@@ -30,6 +34,18 @@ pub struct Quotas {
     pub max_batch_size: Option<u64>,
     /// The `cost_estimate` of a query, 0 to 1.
     pub max_query_cost: Option<f64>,
+    /// Tokens that models embed or rerank in an hour, over all servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_tokens_per_hour: Option<u64>,
+}
+
+/// The servers among which a rate is divided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServerCount {
+    /// As many as the settings say.
+    Fixed(u64),
+    /// As many as are running, less those that get no requests for the namespace.
+    Running(u64),
 }
 
 /// A named set of quotas.
@@ -90,6 +106,8 @@ impl Tier {
             max_results_per_query: Some(rows),
             max_batch_size: Some(rows),
             max_query_cost: None,
+            // A token's price depends on the operator's provider.
+            max_tokens_per_hour: None,
         }
     }
 }
@@ -104,6 +122,9 @@ pub struct Footprint {
 }
 
 impl Quotas {
+    /// The format level that introduced `max_tokens_per_hour`.
+    pub const TOKENS_LEVEL: u16 = 9;
+
     /// The share in use of the fuller of the two quotas of size; `None` without either.
     pub fn utilization(&self, footprint: Footprint) -> Option<f64> {
         let sizes = [
@@ -145,15 +166,21 @@ impl Quotas {
         }
     }
 
+    /// Checks a change of schema that adds a vector attribute. Errors: `QuotaExceeded`.
+    pub fn check_new_dimensions(&self, old: &NamespaceSchema, new: &NamespaceSchema) -> Result<()> {
+        if self.max_dimension.is_some() && dimensions(new).count() > dimensions(old).count() {
+            return self.check_dimensions(new);
+        }
+        Ok(())
+    }
+
     /// Checks the vector attributes of a schema. Errors: `QuotaExceeded`.
     pub fn check_dimensions(&self, schema: &NamespaceSchema) -> Result<()> {
         let Some(limit) = self.max_dimension else {
             return Ok(());
         };
-        for (name, attribute) in &schema.attributes {
-            if let AttributeType::Vector { dims, .. } = attribute.kind
-                && u64::from(dims) > limit
-            {
+        for (name, dims) in dimensions(schema) {
+            if u64::from(dims) > limit {
                 return Err(exceeded(
                     "max_dimension",
                     format!("Dimension limit exceeded: {dims} / {limit} dimensions of `{name}`"),
@@ -164,6 +191,17 @@ impl Quotas {
     }
 }
 
+/// The dimensions of each vector and list of vectors that a user has declared. The hidden encoding of a list is not among them.
+pub fn dimensions(schema: &NamespaceSchema) -> impl Iterator<Item = (&str, u32)> {
+    schema.attributes.iter().filter_map(|(name, attribute)| {
+        let dims = match attribute.kind {
+            AttributeType::Vector { dims, .. } if encoded_list(name).is_none() => dims,
+            _ => attribute.multi_vector?.dims,
+        };
+        Some((name.as_str(), dims))
+    })
+}
+
 /// The error for the quota of this name.
 pub fn exceeded(quota: &'static str, message: impl Display) -> Error {
     Error::new(
@@ -172,4 +210,9 @@ pub fn exceeded(quota: &'static str, message: impl Display) -> Error {
         message.to_string(),
     )
     .with_fact(Fact::Quota(quota))
+}
+
+/// Whether texts were refused because together they need more tokens than their quota ever holds. Fewer may pass.
+pub fn exceeds_whole_quota(error: &Error) -> bool {
+    error.facts().contains(&Fact::Quota(TOKEN_QUOTA)) && error.retry_after_ms().is_none()
 }

@@ -132,6 +132,28 @@ async fn export_of_embedded_documents_is_imported_without_a_call() {
         run(&format!("export first -o all.{format}"));
         run(&format!("import all.{format} -n {format}"));
         assert_eq!(run(&format!("export {format}")), exported, "{format}");
+        let elsewhere = Command::new(env!("CARGO_BIN_EXE_elacsym"))
+            .current_dir(folder.path())
+            .env_clear()
+            .envs([
+                ("TEST_PROVIDER_KEY", KEY),
+                ("ELACSYM_MODELS__0__REVISION", "other weights"),
+            ])
+            .args([
+                "import",
+                &format!("all.{format}"),
+                "-n",
+                "elsewhere",
+                "--config",
+                "node.toml",
+            ])
+            .output()
+            .expect("runs");
+        let message = String::from_utf8_lossy(&elsewhere.stderr);
+        assert!(
+            !elsewhere.status.success() && message.contains("expected fingerprint"),
+            "{format}: {message}"
+        );
     }
     assert_eq!(provider.take_texts(), NO_TEXTS);
 }

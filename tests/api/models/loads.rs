@@ -7,13 +7,13 @@ use super::{MODEL, NO_TEXTS, embedded_texts, schema, start, upsert};
 use crate::rig::{Rig, assert_includes};
 use crate::{request, send};
 
-async fn load(rig: &Rig, parameters: &str, file: &str) -> (u16, Value) {
+pub(super) async fn load(rig: &Rig, parameters: &str, file: &str) -> (u16, Value) {
     let path = format!("/v1/namespaces/t/bulk?{parameters}");
     let (status, _, answer) = send(&rig.app, request("POST", &path, file.to_owned())).await;
     (status.as_u16(), answer)
 }
 
-fn schema_parameter() -> String {
+pub(super) fn schema_parameter() -> String {
     let json = schema(MODEL).to_string();
     format!(
         "schema={}",

@@ -6,7 +6,12 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{StatusCode, Uri};
+use axum::response::AppendHeaders;
+use elacsym::background::{Background, BackgroundOptions};
 use elacsym::config::{ModelApi, ModelSettings, PoolingMode};
+use elacsym::engine::World;
+use elacsym::runtime::clock::sleep_ms;
+use elacsym::runtime::{ComputePool, SeededEntropy};
 use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use serde_json::{Value, json};
@@ -296,6 +301,173 @@ async fn fingerprint_follows_the_files_and_not_their_place() {
             "is not the one that embedded `text`",
         )
         .await;
+}
+
+#[tokio::test]
+async fn settings_of_a_folder_that_are_guessed_or_not_followed_are_reported() {
+    let mean = (
+        "1_Pooling/config.json",
+        json!({"pooling_mode_mean_tokens": true}),
+    );
+    let without_prefix = (
+        "1_Pooling/config.json",
+        json!({"pooling_mode_mean_tokens": true, "include_prompt": false}),
+    );
+    let prompts = (
+        "config_sentence_transformers.json",
+        json!({"prompts": {"query": "ask: ", "document": "", "passage": "say: "}}),
+    );
+    let (auto, prefix) = (PoolingMode::Auto, Some("sea "));
+    for (configs, pooling, query_prefix, state, parts) in [
+        (vec![&mean], auto, None, "ready", &[][..]),
+        (vec![], auto, None, "ready", &["so the mean is taken"]),
+        (vec![], PoolingMode::Mean, None, "ready", &[]),
+        (
+            vec![&mean, &prompts],
+            auto,
+            None,
+            "ready",
+            &[
+                "`query_prefix` to \"ask: \"",
+                "`document_prefix` to \"say: \"",
+            ],
+        ),
+        (
+            vec![&mean, &prompts],
+            auto,
+            prefix,
+            "ready",
+            &["`document_prefix`"],
+        ),
+        (vec![&without_prefix], auto, None, "ready", &[]),
+        (
+            vec![&without_prefix],
+            auto,
+            prefix,
+            "failed",
+            &["`include_prompt` is false"],
+        ),
+        (
+            vec![&without_prefix],
+            PoolingMode::Mean,
+            prefix,
+            "ready",
+            &[],
+        ),
+    ] {
+        let (folder, mut files) = (
+            tempfile::tempdir().expect("a folder"),
+            files(graph(&TABLE, 2)),
+        );
+        files.extend(
+            configs
+                .iter()
+                .map(|(name, json)| (*name, json.to_string().into_bytes())),
+        );
+        let model = ModelSettings {
+            pooling,
+            query_prefix: query_prefix.map(str::to_owned),
+            ..in_folder(folder.path(), &files)
+        };
+        let rig = Rig::with(|options| options.models = vec![model]);
+        rig.call("POST", WRITE, write_of(&["sea"])).await;
+        let health = rig.get("/health").await["models"][0].take();
+        let warnings = health["warnings"].as_array().expect("a list").iter();
+        let messages: Vec<&str> = warnings
+            .chain([&health["error"]])
+            .filter_map(Value::as_str)
+            .collect();
+        assert_eq!(
+            (&health["state"], messages.len()),
+            (&json!(state), parts.len()),
+            "{health}"
+        );
+        assert!(
+            messages
+                .iter()
+                .zip(parts)
+                .all(|(message, part)| message.contains(part)),
+            "{health}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn server_is_not_ready_until_its_local_models_run() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let rig = Rig::with(|options| options.models = vec![in_folder(folder.path(), &Files::new())]);
+    let health_once = async |state: &str| loop {
+        let health = rig.get("/health").await;
+        if health["models"][0]["state"] == state {
+            return health;
+        }
+        sleep_ms(5).await;
+    };
+    let world = World {
+        bucket: Arc::clone(&rig.store) as _,
+        disk: None,
+        clock: Arc::clone(&rig.clock) as _,
+        entropy: Arc::new(SeededEntropy::new(2)),
+        compute: Arc::new(ComputePool::inline()),
+        metrics: Arc::clone(&rig.metrics),
+    };
+    let _background = Background::start(rig.engine.clone(), world, BackgroundOptions::default());
+    rig.refused("GET", "/ready", Value::Null, 503, "model `maker/tiny`")
+        .await;
+    assert_includes(
+        &health_once("failed").await,
+        json!({"ready": false, "status": "degraded"}),
+    );
+    rig.refused(
+        "GET",
+        "/ready",
+        Value::Null,
+        503,
+        "expected `tokenizer.json`",
+    )
+    .await;
+    rig.get("/livez").await;
+    in_folder(folder.path(), &files(graph(&TABLE, 2)));
+    assert_includes(
+        &health_once("ready").await,
+        json!({"ready": true, "status": "OK"}),
+    );
+    rig.get("/ready").await;
+}
+
+#[tokio::test]
+async fn listing_of_the_hub_is_followed_to_its_last_page() {
+    let (hub, cache) = (
+        Hub::new(Mutex::new((200, false, Vec::new()))),
+        tempfile::tempdir().expect("a folder"),
+    );
+    let first_page = files(graph(&TABLE, 2));
+    let cls = json!({"pooling_mode_cls_token": true})
+        .to_string()
+        .into_bytes();
+    let second_page = Files::from([("1_Pooling/config.json", cls)]);
+    let answer = move |uri: Uri| {
+        let is_second = uri.query() == Some("cursor=2") || uri.path().contains("1_Pooling");
+        let (status, body) = hub_answer(
+            &hub,
+            if is_second { &second_page } else { &first_page },
+            uri.path(),
+        );
+        let link = (!is_second).then_some(("link", "</tree/c0ffee?cursor=2>; rel=\"next\""));
+        std::future::ready((status, AppendHeaders(link), body))
+    };
+    let (url, _server) = serve(Router::new().fallback(answer)).await;
+    let model = ModelSettings {
+        url,
+        download_dir: Some(cache.path().display().to_string()),
+        ..local_model()
+    };
+    let rig = Rig::with(|options| options.models = vec![model]);
+    rig.write(write_of(&["boat sea"])).await;
+    assert_includes(
+        &rig.documents("t").await[0]["embed_text"],
+        json!([1.0, 0.0]),
+    );
 }
 
 /// The state of a hub: the status of all its answers, whether its downloads are cut short, and those so far.

@@ -41,6 +41,7 @@ pub(crate) enum Fault {
 struct Ledger {
     faults: VecDeque<Fault>,
     is_down: bool,
+    max_texts: Option<usize>,
     requests: Vec<Value>,
     n_in_flight: usize,
     max_in_flight: usize,
@@ -116,6 +117,9 @@ async fn answer(
         None => tokio::task::yield_now().await,
     }
     ledger.lock().n_in_flight -= 1;
+    if ledger.lock().max_texts.is_some_and(|max| texts.len() > max) {
+        return refusal(413, "batch size above the maximum");
+    }
     if texts
         .iter()
         .any(|text| text.is_empty() || text.len() > CONTEXT_BYTES)
@@ -255,6 +259,11 @@ impl Provider {
 
     pub(crate) fn set_down(&self, is_down: bool) {
         self.ledger.lock().is_down = is_down;
+    }
+
+    /// Refuses every call with more texts than this.
+    pub(crate) fn set_max_texts(&self, max_texts: usize) {
+        self.ledger.lock().max_texts = Some(max_texts);
     }
 
     /// Takes the bodies of the calls so far.

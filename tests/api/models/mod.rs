@@ -1,7 +1,11 @@
 //! Embedding and reranking, against a provider that the tests start.
 
 mod backfills;
+#[cfg(target_os = "linux")]
+mod capped;
+mod growth;
 mod history;
+mod identity;
 mod library;
 mod loads;
 #[cfg(feature = "local-models")]
@@ -9,6 +13,7 @@ mod local;
 pub(crate) mod mock;
 mod providers;
 mod queries;
+mod refusals;
 mod schemas;
 mod semantic;
 mod switch;

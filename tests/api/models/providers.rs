@@ -123,12 +123,6 @@ async fn failed_call_refuses_the_whole_write_with_a_status_that_tells_whether_to
                 "no credit",
             ),
             (
-                Fault::Status(422, None, json!({"message": "bad input"})),
-                400,
-                "model_refused",
-                "422: bad input",
-            ),
-            (
                 Fault::Status(307, Some(("location", "/v1/embeddings")), Value::Null),
                 400,
                 "model_refused",
@@ -240,6 +234,59 @@ async fn rate_limit_is_waited_out_or_passed_on_with_its_delay() {
     rig.refused("POST", QUERY, nearest("invalid"), 400, "status 400")
         .await;
     assert_eq!(provider.take_texts(), ["down", "down", "down", "invalid"]);
+}
+
+#[tokio::test]
+async fn delay_of_a_day_is_neither_waited_out_nor_passed_on() {
+    let (rig, provider) = start_with(|model| model.retry_max_tries = 3).await;
+    for status in [429, 503] {
+        provider.fail(Fault::Status(
+            status,
+            Some(("retry-after", "86400")),
+            Value::Null,
+        ));
+        let (found, head, _) =
+            send(&rig.app, request("POST", WRITE, upsert(&["a"]).to_string())).await;
+        assert_eq!(
+            (found.as_u16(), head.headers()["retry-after"].as_bytes()),
+            (status, &b"300"[..])
+        );
+    }
+}
+
+#[tokio::test]
+async fn results_without_an_index_reach_their_texts() {
+    fn remove_index(result: &mut Value) {
+        result.as_object_mut().expect("an object").remove("index");
+    }
+    let dialects: [fn(&mut Vec<Value>); 3] = [
+        // The mock lists the first text's result last.
+        |results| remove_index(&mut results[2]),
+        |results| {
+            results.reverse();
+            remove_index(&mut results[0]);
+        },
+        |results| {
+            results.reverse();
+            results.iter_mut().for_each(remove_index);
+        },
+    ];
+    for dialect in dialects {
+        let (rig, provider) = start().await;
+        provider.fail(Fault::Results(dialect));
+        rig.write(upsert(&["a", "b", "c"])).await;
+        assert_eq!(embedded_texts(&rig, "t").await, ["a", "b", "c"]);
+    }
+    let (rig, provider) = start().await;
+    provider.fail(Fault::Results(|results| remove_index(&mut results[0])));
+    rig.refused(
+        "POST",
+        WRITE,
+        upsert(&["a", "b", "c"]),
+        503,
+        "each index below 3 once",
+    )
+    .await;
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ async fn tenants_are_created_listed_and_changed_under_both_path_prefixes() {
         let free = json!({
             "max_vectors": 10_000, "max_storage_bytes": 104_857_600, "max_requests_per_second": 10.0, "max_concurrent_queries": 2,
             "max_dimension": 1_536, "max_results_per_query": 100, "max_batch_size": 5, "max_query_cost": null,
+            "max_tokens_per_hour": null,
         });
         assert_eq!(
             created,

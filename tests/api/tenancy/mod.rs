@@ -13,6 +13,8 @@ mod matrix;
 mod models;
 mod policy;
 mod quotas;
+mod sizes;
+mod spending;
 mod tokens;
 mod usage;
 

@@ -40,6 +40,8 @@ object! {
         max_batch_size: Explicit<Option<u64>>,
         /// The `cost_estimate` of a query, 0 to 1.
         max_query_cost: Explicit<Option<Cost>>,
+        /// Tokens that models embed or rerank in an hour, over all servers.
+        max_tokens_per_hour: Explicit<Option<u64>>,
     }
 }
 
@@ -140,6 +142,10 @@ impl QuotasUpdate {
             max_query_cost: cost.as_ref().map_or(old_quotas.max_query_cost, |cost| {
                 cost.as_ref().map(|cost| cost.0)
             }),
+            max_tokens_per_hour: self
+                .max_tokens_per_hour
+                .0
+                .unwrap_or(old_quotas.max_tokens_per_hour),
         }
     }
 }
@@ -198,13 +204,28 @@ pub fn parse_status(body: &[u8], meter: &Meter) -> Result<TenantStatus> {
     derive(schemars::JsonSchema),
     schemars(rename = "Quotas", with = "BTreeMap<String, Option<f64>>")
 )]
-pub struct QuotasView(Quotas);
+pub struct QuotasView {
+    #[serde(flatten)]
+    quotas: Quotas,
+    /// The null that the stored form leaves out.
+    #[serde(skip_serializing_if = "Option::is_some")]
+    max_tokens_per_hour: Option<u64>,
+}
+
+impl From<Quotas> for QuotasView {
+    fn from(quotas: Quotas) -> Self {
+        Self {
+            quotas,
+            max_tokens_per_hour: quotas.max_tokens_per_hour,
+        }
+    }
+}
 
 /// The quotas of each tier.
 pub fn tiers() -> BTreeMap<&'static str, QuotasView> {
     Tier::ALL
         .into_iter()
-        .map(|tier| (tier.name(), QuotasView(tier.quotas())))
+        .map(|tier| (tier.name(), tier.quotas().into()))
         .collect()
 }
 
@@ -238,7 +259,7 @@ impl TenantView {
             status: tenant.status.name(),
             created_at: unix_seconds(tenant.created_at),
             deletes_at: deletes_at.map(unix_seconds),
-            quotas: QuotasView(tenant.quotas),
+            quotas: tenant.quotas.into(),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::fleet::messages::{DelegatedJob, ForwardedWrite, PeerRequest, PeerResponse};
 use crate::lsm::entry::Id16;
-use crate::namespace::{Forwarder, IdempotencyKey, Namespace, WriteRequest, not_found};
+use crate::namespace::{Forwarder, IdempotencyKey, Namespace, WriteRequest, WriteTerms, not_found};
 use crate::peers::Peer;
 use crate::types::{NamespaceId, NamespaceName};
 use crate::{maintain, read, write};
@@ -103,6 +103,12 @@ impl Engine {
             batch: Arc::new(write.batch.into_batch()?),
             key: write.key.map(|(key, body)| IdempotencyKey { key, body }),
         };
+        let schema = Arc::clone(&namespace.view().schema);
+        let terms = WriteTerms {
+            memory: write::growth::reserve(&self.shared, &namespace.name, &schema, &request.batch)
+                .await?,
+            writable_ids: None,
+        };
         let delivery = Id16(self.shared.entropy.next_u128());
         let forwarder = Forwarder {
             peer: Arc::clone(caller),
@@ -112,7 +118,7 @@ impl Engine {
         };
         match Attempt::from_outcome(
             Arc::clone(&namespace),
-            write::submit(&namespace, request, Some(forwarder)).await,
+            write::submit(&namespace, request, terms, Some(forwarder)).await,
         )? {
             Attempt::Done(outcome) => Ok(PeerResponse::Written(outcome, delivery)),
             // An undelete would go unnoticed by this handle.

@@ -2,12 +2,14 @@
 
 mod admission;
 mod creation;
+mod growth;
 mod ledger;
 mod memory_indexes;
 mod quarantine;
 mod quotas;
 mod recall_floor;
 mod recall_sample;
+mod tokens;
 mod warm;
 mod warm_plan;
 mod writable;
@@ -19,6 +21,7 @@ use futures::future::{self, BoxFuture, FutureExt};
 use tokio::sync::Semaphore;
 
 use self::admission::Admission;
+use self::growth::GrowthBudget;
 use self::ledger::{Ledger, LedgerLayer};
 use self::memory_indexes::{MemoryIndexLayer, MemoryIndexes};
 use self::quarantine::{Quarantine, UnreadableNamespaces};
@@ -51,6 +54,7 @@ use crate::wal::Wal;
 
 pub use self::creation::{Creation, CreationGuard, with_creation_guard};
 pub(crate) use self::creation::{admit_creation, inherit_creation_guard};
+pub(crate) use self::growth::GrowthPermit;
 pub(crate) use self::ledger::Account;
 pub(crate) use self::quotas::HistoryBudget;
 pub use self::quotas::QuotaSource;
@@ -106,6 +110,8 @@ pub(crate) struct NodeState {
     pub(crate) options: EngineOptions,
     /// Memory for the runs of bulk loads, and for copies, merges and undos.
     pub(crate) bulk: MemoryBudget,
+    /// Memory for what requests grow into.
+    pub(crate) growth: GrowthBudget,
     /// Query permits.
     pub(crate) admission: Admission,
     pub(crate) quotas: NodeQuotas,
@@ -177,6 +183,7 @@ impl NodeState {
             )),
             shutdown: Shutdown::new(),
             bulk: MemoryBudget::new("bulk loads", options.bulk_bytes, BULK_MEMORY_WAIT_MS),
+            growth: GrowthBudget::new(options.growth_bytes),
             admission: Admission::new(&options),
             quotas: NodeQuotas::default(),
             ledger,

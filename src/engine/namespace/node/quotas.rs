@@ -4,63 +4,96 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
+use super::tokens::{TokenBuckets, TokenShare};
 use crate::error::Result;
 use crate::lsm::{Checkpoint, Segment};
-use crate::types::quota::{Footprint, Quotas, exceeded};
-use crate::types::{AttributeType, NamespaceName, NamespaceSchema, limits};
+use crate::models::TokenQuota;
+use crate::types::quota::{Footprint, Quotas, ServerCount, dimensions, exceeded};
+use crate::types::{Clock, NamespaceName, NamespaceSchema, limits};
 
 /// The multiple of `max_storage_bytes` that the snapshots of a name may hold, and its backups again.
 const HISTORY_QUOTA_FACTOR: u64 = 2;
 
-/// A provider of quotas. The engine enforces those of size and dimension.
+/// A provider of quotas. The engine enforces those of size, dimension and tokens.
 pub trait QuotaSource: Debug + Send + Sync {
     /// The current quotas of a name. Called for every commit, so it must not block.
     fn quotas(&self, name: &NamespaceName) -> Quotas;
+
+    /// The servers that divide a quota of tokens. Must not block.
+    fn servers(&self) -> ServerCount {
+        ServerCount::Fixed(1)
+    }
 }
 
 /// The engine's source of quotas; without one, nothing is limited.
 #[derive(Debug, Default)]
-pub(crate) struct NodeQuotas(RwLock<Option<Arc<dyn QuotaSource>>>);
+pub(crate) struct NodeQuotas {
+    source: RwLock<Option<Arc<dyn QuotaSource>>>,
+    token_buckets: Arc<Mutex<TokenBuckets>>,
+}
 
 impl NodeQuotas {
     pub(crate) fn set(&self, source: Arc<dyn QuotaSource>) {
-        *self.0.write() = Some(source);
+        *self.source.write() = Some(source);
     }
 
     pub(crate) fn for_name(&self, name: &NamespaceName) -> Quotas {
-        self.0
+        self.source
             .read()
             .as_ref()
             .map(|source| source.quotas(name))
             .unwrap_or_default()
     }
 
-    /// Checks that a checkpoint may become the contents of a name. Errors: `QuotaExceeded`.
-    pub(crate) fn check(&self, name: &NamespaceName, checkpoint: &Checkpoint) -> Result<()> {
-        let quotas = self.for_name(name);
-        quotas.check_dimensions(&checkpoint.schema)?;
-        quotas.check_growth(Footprint::default(), checkpoint_footprint(checkpoint))
+    /// This server's share of a name's quota of tokens, if it has one. `n_sharing` tells how many of the running servers serve it.
+    pub(crate) fn tokens(
+        &self,
+        name: &NamespaceName,
+        clock: &Arc<dyn Clock>,
+        n_sharing: impl FnOnce(u64) -> u64,
+    ) -> Option<Box<dyn TokenQuota>> {
+        let source = self.source.read().clone()?;
+        Some(Box::new(TokenShare {
+            limit: source.quotas(name).max_tokens_per_hour?,
+            n_servers: match source.servers() {
+                ServerCount::Fixed(n_servers) => n_servers,
+                ServerCount::Running(n_servers) => n_sharing(n_servers),
+            },
+            buckets: Arc::clone(&self.token_buckets),
+            clock: Arc::clone(clock),
+            name: name.clone(),
+        }))
     }
 
-    /// Checks that a checkpoint may replace contents that may be above the quotas already. Errors: `QuotaExceeded`.
+    /// Checks that documents of this schema and size may become the contents of a name. Errors: `QuotaExceeded`.
+    pub(crate) fn check(
+        &self,
+        name: &NamespaceName,
+        contents: (&NamespaceSchema, Footprint),
+    ) -> Result<()> {
+        self.check_replacement(
+            name,
+            (&NamespaceSchema::default(), Footprint::default()),
+            contents,
+        )
+    }
+
+    /// Checks that they may replace contents that may be above the quotas already. Errors: `QuotaExceeded`.
     pub(crate) fn check_replacement(
         &self,
         name: &NamespaceName,
-        (schema, before): (&NamespaceSchema, Footprint),
-        checkpoint: &Checkpoint,
+        (old_schema, before): (&NamespaceSchema, Footprint),
+        (new_schema, after): (&NamespaceSchema, Footprint),
     ) -> Result<()> {
         let mut quotas = self.for_name(name);
-        for attribute in schema.attributes.values() {
-            if let AttributeType::Vector { dims, .. } = attribute.kind {
-                quotas.max_dimension = quotas
-                    .max_dimension
-                    .map(|max_dims| max_dims.max(dims.into()));
-            }
-        }
-        quotas.check_dimensions(&checkpoint.schema)?;
-        quotas.check_growth(before, checkpoint_footprint(checkpoint))
+        let old_dims = dimensions(old_schema).map(|(_, dims)| u64::from(dims));
+        quotas.max_dimension = quotas
+            .max_dimension
+            .map(|limit| old_dims.fold(limit, u64::max));
+        quotas.check_dimensions(new_schema)?;
+        quotas.check_growth(before, after)
     }
 
     /// The unused budget of a name for its snapshots, or for its backups; `None` if it is unlimited.
@@ -73,14 +106,6 @@ impl NodeQuotas {
             files: BTreeMap::new(),
             n_holders: 0,
         })
-    }
-}
-
-fn checkpoint_footprint(checkpoint: &Checkpoint) -> Footprint {
-    let segments = checkpoint.segments.iter();
-    Footprint {
-        rows: checkpoint.rows(),
-        bytes: segments.map(|segment| segment.live_bytes()).sum(),
     }
 }
 

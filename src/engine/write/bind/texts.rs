@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::embedding::{embeddings_of, value_of};
+use super::infer::with_row_context;
 use super::normalize::Normalizer;
-use super::schema;
-use crate::error::Result;
+use super::{PATCH_LABEL, UPSERT_LABEL, schema};
+use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
 use crate::types::embedding::{Embedding, is_blank};
@@ -40,6 +41,53 @@ pub(crate) struct PendingText {
     pub(crate) text: Arc<str>,
     /// The document whose stored vector will do if it has the same text. A null in place of the vector asks for a new one.
     pub(crate) stored_id: Option<DocId>,
+}
+
+impl PendingText {
+    /// The label of its part of the write, its index there, and its document; `None` for a patch by filter.
+    fn place<'a>(&self, write: &'a WriteBatch) -> Option<(&'static str, usize, &'a Document)> {
+        let mut row = self.position;
+        for (label, documents) in [
+            (UPSERT_LABEL, &write.upserts),
+            (PATCH_LABEL, &write.patches),
+        ] {
+            match documents.get(row) {
+                Some(document) => return Some((label, row, document)),
+                None => row -= documents.len(),
+            }
+        }
+        Some((
+            "operation",
+            row,
+            &write.operations.as_ref()?.get(row)?.document,
+        ))
+    }
+
+    /// The id of its document; `None` for a patch by filter.
+    pub(crate) fn id<'a>(&self, write: &'a WriteBatch) -> Option<&'a RawValue> {
+        self.place(write).map(|(_, _, document)| &document.id)
+    }
+
+    /// Names its row and id in an error.
+    pub(crate) fn locate(&self, write: &WriteBatch, error: Error) -> Error {
+        match self.place(write) {
+            Some((label, row, document)) => {
+                let facts = error.facts().iter().cloned();
+                facts.fold(
+                    with_row_context(label, row, document, &error),
+                    Error::with_fact,
+                )
+            }
+            None => error.within("`patch_by_filter`"),
+        }
+    }
+}
+
+impl TargetPlan {
+    /// A vector that stands in for one of the model's, to validate a write.
+    pub(crate) fn placeholder(&self) -> RawValue {
+        raw::of_vector(&vec![0.0; self.dims as usize])
+    }
 }
 
 impl EmbeddingPlan {
@@ -101,9 +149,18 @@ impl EmbeddingPlan {
         counts.max().unwrap_or(0)
     }
 
+    /// The bytes of all vectors, as a model returns them.
+    pub(crate) fn vector_bytes(&self) -> usize {
+        let numbers = self
+            .targets
+            .iter()
+            .map(|target| target.texts.len() * target.dims as usize);
+        numbers.sum::<usize>() * size_of::<f32>()
+    }
+
     /// Returns the write with `vectors`, which has one from [`raw::of_vector`] for each text of each target.
     pub(crate) fn fill(&self, mut write: WriteBatch, vectors: Vec<Vec<RawValue>>) -> WriteBatch {
-        let (mut documents, mut added_bytes) = (documents_mut(&mut write), 0);
+        let mut documents = documents_mut(&mut write);
         for (target, vectors) in self.targets.iter().zip(vectors) {
             let positions = target.texts.iter().map(|text| text.position);
             let removals = target
@@ -114,18 +171,15 @@ impl EmbeddingPlan {
                 documents[position].retain(|(name, _)| *name != target.name);
                 documents[position].push((Arc::clone(&target.name), vector));
             }
-            added_bytes += target.texts.len() * target.dims as usize * size_of::<f32>();
         }
-        write.bytes += added_bytes;
+        write.bytes += self.vector_bytes();
         write.embeddings = embeddings_of(&self.schema);
         write
     }
 
     /// Returns the write with zeros for vectors, to validate it before any model is paid.
     pub(crate) fn draft(&self, write: WriteBatch) -> WriteBatch {
-        let zeros = |target: &TargetPlan| {
-            vec![raw::of_vector(&vec![0.0; target.dims as usize]); target.texts.len()]
-        };
+        let zeros = |target: &TargetPlan| vec![target.placeholder(); target.texts.len()];
         self.fill(write, self.targets.iter().map(zeros).collect())
     }
 }

@@ -14,7 +14,7 @@ use crate::runtime::{Permit, allocator};
 use crate::store::StoreKind;
 use crate::types::document::WriteBatch;
 use crate::types::{NamespaceName, NamespaceSchema};
-use crate::write::{bind, embed};
+use crate::write::{bind, embed, growth};
 
 /// Memory that a run reserves, as a multiple of its rows: they are sorted, encoded as Parquet, and indexed. Measured with
 /// shuffled ids, the allocator's reserve included.
@@ -122,7 +122,9 @@ impl RunBuffer {
         let (schema, documents) = (Arc::clone(&state.schema), Arc::clone(batch));
         let now = self.shared.clock.now();
         let format_level = self.shared.options.format_level;
+        let memory = growth::reserve(&self.shared, &self.name, &schema, batch).await?;
         let bind_batch = move || {
+            let _memory = memory;
             allocator::purge();
             bind::bind(&schema, &documents, now, format_level)
         };

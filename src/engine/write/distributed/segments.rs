@@ -8,12 +8,13 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::{SegmentDraft, SharedClusters};
 use crate::lsm::{LoadJob, Segment};
 use crate::maintain;
-use crate::namespace::Namespace;
+use crate::namespace::{GrowthPermit, Namespace};
 use crate::runtime::{FailPoint, allocator};
 use crate::types::NamespaceSchema;
 use crate::types::document::WriteBatch;
 use crate::write::bind::bind;
 use crate::write::bulk::{Batch, last_rows};
+use crate::write::growth;
 
 /// Random numbers tried for a segment. Workers do not coordinate, so two may draw the same.
 const NUMBERS_MAX: u32 = 3;
@@ -44,9 +45,35 @@ impl SegmentWriter {
     /// Errors: `InvalidRequest` for documents that do not fit the load's schema; `Unavailable`.
     #[boxed]
     pub async fn write(&mut self, batch: WriteBatch) -> Result<()> {
+        let mut batches = vec![Arc::new(batch)];
+        while let Some(batch) = batches.pop() {
+            let namespace = &self.namespace;
+            match growth::reserve(&namespace.shared, &namespace.name, &self.job.schema, &batch)
+                .await
+            {
+                Err(error) if error.kind() == ErrorKind::TooLarge && batch.upserts.len() > 1 => {
+                    let mut first_half = Arc::unwrap_or_clone(batch);
+                    let mut upserts = std::mem::take(&mut first_half.upserts);
+                    let second_half = WriteBatch {
+                        upserts: upserts.split_off(upserts.len() / 2),
+                        ..first_half.clone()
+                    };
+                    first_half.upserts = upserts;
+                    batches.extend([second_half, first_half].map(Arc::new));
+                }
+                memory => self.add(batch, memory?).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn add(&mut self, batch: Arc<WriteBatch>, memory: GrowthPermit) -> Result<()> {
         let (shared, schema) = (&self.namespace.shared, Arc::clone(&self.job.schema));
         let (now, format_level) = (shared.clock.now(), shared.options.format_level);
-        let bind_batch = move || bind(&schema, &batch, now, format_level);
+        let bind_batch = move || {
+            let _memory = memory;
+            bind(&schema, &batch, now, format_level)
+        };
         let bound_write = shared.compute.run(bind_batch).await??;
         if bound_write.schema_changed {
             return Err(undeclared_error(&self.job.schema, &bound_write.schema));

@@ -1083,6 +1083,8 @@ pub struct Quotas {
     pub max_query_cost: ::core::option::Option<f64>,
     #[prost(string, optional, tag = "9")]
     pub tier: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "10")]
+    pub max_tokens_per_hour: ::core::option::Option<u64>,
 }
 #[derive(serde::Deserialize)]
 #[serde(default)]

@@ -105,7 +105,9 @@ impl LocalModel {
                     TextRole::Query => self.threads.run(job).await,
                     TextRole::Document => self.threads.run_background(job).await,
                 };
-                outcome.map_err(internal_failure)?.map_err(Failure::Refusal)
+                outcome
+                    .map_err(internal_failure)?
+                    .map_err(Failure::BadInput)
             }
         };
         let jobs = stream::iter(texts).map(run);

@@ -19,6 +19,7 @@ import { Tasks } from "../ui/task.js";
  * @property {number} total_queries
  * @property {number} total_upserts
  * @property {number} total_deletes
+ * @property {number} total_embedding_tokens
  * @property {{reads: number, writes: number, bytes_read: number, bytes_stored: number}} store
  * @property {{requests: number, transfer: number, storage_per_month: number}} [cost]
  */
@@ -32,6 +33,7 @@ const QUOTA_LABELS = {
   max_results_per_query: t("quotas.results"),
   max_batch_size: t("quotas.batch"),
   max_query_cost: t("quotas.cost"),
+  max_tokens_per_hour: t("quotas.tokens"),
 };
 const STATUSES = [
   ["active", t("tenant.active")],
@@ -92,6 +94,7 @@ function usageList(usage) {
     [t("health.queries"), number(usage.total_queries)],
     [t("health.rows"), number(usage.total_upserts)],
     [t("usage.deletes"), number(usage.total_deletes)],
+    [t("usage.tokens"), number(usage.total_embedding_tokens)],
     [t("health.storeReads"), `${number(store.reads)} (${bytes(store.bytes_read)})`],
     [t("health.storeWrites"), number(store.writes)],
     [t("data.stored"), bytes(store.bytes_stored)],
