@@ -160,6 +160,7 @@ spec:
             - {name: ELACSYM_SERVER__SHUTDOWN_GRACE, value: "20s"}
             - {name: ELACSYM_STORAGE__ALLOW_HTTP, value: "false"}
             - {name: ELACSYM_STORAGE__URL, value: "s3://my-bucket/elacsym"}
+            - {name: XDG_CACHE_HOME, value: "/var/cache/downloads"}
             - name: ELACSYM_FLEET__ADVERTISE_HOST
               valueFrom:
                 fieldRef: {fieldPath: status.podIP}
@@ -195,11 +196,14 @@ spec:
               memory: 8Gi
           volumeMounts:
             - {name: spool, mountPath: /tmp}
+            - {name: downloads, mountPath: /var/cache/downloads}
             - {name: cache, mountPath: /var/cache/elacsym}
       # Larger than the server's own limits, because a pod that exceeds a sizeLimit is evicted.
       volumes:
         - name: spool
           emptyDir: {sizeLimit: 9Gi}
+        - name: downloads
+          emptyDir: {sizeLimit: 2Gi}
         - name: cache
           emptyDir: {sizeLimit: 12Gi}
 ---
@@ -266,6 +270,7 @@ spec:
             - {name: ELACSYM_SERVER__SHUTDOWN_GRACE, value: "20s"}
             - {name: ELACSYM_STORAGE__ALLOW_HTTP, value: "false"}
             - {name: ELACSYM_STORAGE__URL, value: "s3://my-bucket/elacsym"}
+            - {name: XDG_CACHE_HOME, value: "/var/cache/downloads"}
             - name: ELACSYM_FLEET__ADVERTISE_HOST
               valueFrom:
                 fieldRef: {fieldPath: status.podIP}
@@ -301,10 +306,13 @@ spec:
               memory: 8Gi
           volumeMounts:
             - {name: spool, mountPath: /tmp}
+            - {name: downloads, mountPath: /var/cache/downloads}
             - {name: cache, mountPath: /var/cache/elacsym}
       # Larger than the server's own limits, because a pod that exceeds a sizeLimit is evicted.
       volumes:
         - name: spool
+          emptyDir: {sizeLimit: 2Gi}
+        - name: downloads
           emptyDir: {sizeLimit: 2Gi}
         - name: cache
           emptyDir: {sizeLimit: 12Gi}

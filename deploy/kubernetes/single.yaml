@@ -58,6 +58,8 @@ spec:
             - {name: ELACSYM_SERVER__MAX_SPOOL_SIZE, value: 4GiB}
             # A folder of its own, away from the volume's lost+found.
             - {name: ELACSYM_STORAGE__URL, value: "file:///data/elacsym"}
+            # Local models are downloaded below it.
+            - {name: XDG_CACHE_HOME, value: /data/downloads}
             - name: ELACSYM_AUTH__KEY_DIGESTS
               valueFrom:
                 secretKeyRef: {name: elacsym-keys, key: key-digests}

@@ -41,6 +41,7 @@ VALUES = {
         },
         "auth": {"existingSecret": "keys"},
         "env": {"ELACSYM_COMPACTION__TARGET_ROWS": 2_000_000, "ELACSYM_METRICS__CENSUS": True},
+        "models": {"existingClaim": "weights", "existingSecret": "providers"},
         "serviceAccount": {"annotations": {"example.com/role": "search"}},
         "service": {"type": "LoadBalancer", "annotations": {"example.com/private": "true"}},
         "query": PLACEMENT | {"autoscaling": {"enabled": True}, "cache": {"storageClass": "ssd"}},
@@ -160,6 +161,14 @@ def test_pool_overrides_shared_variables_and_leaves_replicas_to_its_autoscaler(p
         assert "replicas" not in pool["spec"]
 
 
+def test_every_pool_gets_the_files_and_keys_of_models(processes):
+    deployments = by_component(load(processes, "everything"), "Deployment")
+    for pool in ["query", "indexer"]:
+        container = container_of(deployments[pool])
+        assert {"name": "models", "mountPath": "/models", "readOnly": True} in container["volumeMounts"]
+        assert [source["secretRef"]["name"] for source in container["envFrom"]] == ["storage", "providers"]
+
+
 def test_changed_keys_replace_the_pods(processes):
     old, new = (render(processes, MINIMAL | {"auth": {"keyDigests": [digest]}}) for digest in (DIGEST, "0" * 64))
     assert by_component(old, "Deployment")["query"] != by_component(new, "Deployment")["query"]
@@ -192,7 +201,9 @@ def test_server_starts_with_the_variables_of_a_pod_and_passes_its_probes(process
         variables, ports, grpc = variables_of(deployment), ports_of(deployment), free_address()
         assert variables["ELACSYM_SERVER__LISTEN"] == f"0.0.0.0:{ports['http']}"
         assert variables["ELACSYM_SERVER__GRPC"] == str(ports["grpc"])
-        mounts = tuple(mount["mountPath"] for mount in container_of(deployment)["volumeMounts"])
+        assert "XDG_CACHE_HOME" in variables, "local models would be downloaded to the home folder"
+        volumes = container_of(deployment)["volumeMounts"]
+        mounts = tuple(mount["mountPath"] for mount in volumes if not mount.get("readOnly"))
         for name, value in variables.items():
             if path := re.fullmatch(r"(file://)?(/.*)", value):
                 assert path[2].startswith(mounts), "the root file system is read-only"

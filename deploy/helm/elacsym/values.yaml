@@ -30,6 +30,15 @@ auth:
 # Variables of all servers, such as ELACSYM_RETENTION__HISTORY: 24h. They override the chart's, and a pool's `env` overrides them.
 env: {}
 
+# For the models that `env` names, as in ELACSYM_MODELS__0__NAME (docs/models.md).
+models:
+  # Space on the node's disk for the local models that each pod downloads at its start.
+  downloadGiB: 2
+  # A claim that all pods can mount. It appears read-only at /models, for a local model's `path`.
+  existingClaim: ""
+  # A Secret whose entries become variables, for a model's `api_key_env`.
+  existingSecret: ""
+
 serviceAccount:
   # An existing account; empty: the chart creates one.
   name: ""

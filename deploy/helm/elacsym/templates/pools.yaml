@@ -14,6 +14,7 @@
   "ELACSYM_STORAGE__ENDPOINT" .Values.storage.endpoint
   "ELACSYM_STORAGE__REGION" .Values.storage.region
   "ELACSYM_STORAGE__URL" .Values.storage.url
+  "XDG_CACHE_HOME" "/var/cache/downloads"
 }}
 {{- if $pool.cache.sizeGiB }}
 {{- $_ := set $env "ELACSYM_CACHE__DISK_PATH" "/var/cache/elacsym" }}
@@ -62,13 +63,19 @@ spec:
               valueFrom:
                 secretKeyRef: {name: {{ .Values.auth.existingSecret | default $name }}, key: key-digests}
             {{- end }}
-          {{- with .Values.storage.existingSecret }}
+          {{- with compact (list .Values.storage.existingSecret .Values.models.existingSecret) }}
           envFrom:
+            {{- range . }}
             - secretRef: {name: {{ . }}}
+            {{- end }}
           {{- end }}
           {{- include "elacsym.container" . | nindent 10 }}
           volumeMounts:
             - {name: spool, mountPath: /tmp}
+            - {name: downloads, mountPath: /var/cache/downloads}
+            {{- if .Values.models.existingClaim }}
+            - {name: models, mountPath: /models, readOnly: true}
+            {{- end }}
             {{- if $pool.cache.sizeGiB }}
             - {name: cache, mountPath: /var/cache/elacsym}
             {{- end }}
@@ -76,6 +83,12 @@ spec:
       volumes:
         - name: spool
           emptyDir: {sizeLimit: {{ add1 $pool.spoolGiB }}Gi}
+        - name: downloads
+          emptyDir: {sizeLimit: {{ .Values.models.downloadGiB }}Gi}
+        {{- with .Values.models.existingClaim }}
+        - name: models
+          persistentVolumeClaim: {claimName: {{ . }}, readOnly: true}
+        {{- end }}
         {{- if $pool.cache.sizeGiB }}
         {{- $size := print (add $pool.cache.sizeGiB (div $pool.cache.sizeGiB 10) 1) "Gi" }}
         - name: cache
