@@ -14,7 +14,12 @@ pub(super) async fn export(client: &Client, name: &NamespaceName, args: &ExportA
             "--format iceberg describes all documents where they lie, so it takes neither --output nor --filter",
         ));
     }
-    let schema = if args.signed { "signed" } else { "default" };
+    let schema = match (args.signed, args.float16) {
+        (false, false) => "default",
+        (true, false) => "signed",
+        (false, true) => "float16",
+        (true, true) => "signed_float16",
+    };
     let table = loop {
         match client
             .call_namespace(name, NamespaceCall::IcebergTable { schema })
@@ -32,6 +37,15 @@ pub(super) async fn export(client: &Client, name: &NamespaceName, args: &ExportA
             table => break table?,
         }
     };
+    let properties = table["metadata"]["properties"]
+        .as_object()
+        .into_iter()
+        .flatten();
+    for column in properties.filter_map(|(key, _)| key.strip_prefix("elacsym.omitted-column.")) {
+        eprintln!(
+            "left out `{column}`, since Iceberg has no type for 16-bit floats: --float16 shows it to DuckDB, Polars and pyiceberg"
+        );
+    }
     println!(
         "{}",
         table["metadata-location"].as_str().unwrap_or_default()

@@ -47,6 +47,9 @@ pub(super) struct ExportArgs {
     /// With --format iceberg: accept that unsigned integers from 2^63 show as negative
     #[arg(long)]
     signed: bool,
+    /// With --format iceberg: show attributes of 16-bit floats, which Iceberg's Java library cannot read
+    #[arg(long)]
+    float16: bool,
 }
 
 /// Writer for the chosen output format.
@@ -73,9 +76,9 @@ pub(super) fn export(args: &ExportArgs) -> Result<()> {
             iceberg::export(client, &name, args).await
         });
     }
-    if args.rewrite || args.signed {
+    if args.rewrite || args.signed || args.float16 {
         return Err(Error::invalid(
-            "--rewrite and --signed need --format iceberg",
+            "--rewrite, --signed and --float16 need --format iceberg",
         ));
     }
     let n_rows = match with_client(&args.target, async |client| {
@@ -188,11 +191,11 @@ fn is_vector(options: &Value) -> bool {
     kind.starts_with('[') && !kind.starts_with("[]")
 }
 
-/// The schema of a namespace, in which each vector names the distance metric.
+/// The schema of a namespace, in which each vector and each list of them names the distance metric.
 async fn schema_with_metric(client: &Client, name: &NamespaceName) -> Result<Map<String, Value>> {
     let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
     let mut schema = schema.as_object().cloned().unwrap_or_default();
-    if schema.values().any(|options| options["ann"] == true) {
+    if schema.values().any(|options| !options["ann"].is_null()) {
         let metadata = client.call_namespace(name, NamespaceCall::Metadata).await?;
         for (name, options) in &mut schema {
             let ann = &metadata["schema"][name]["ann"];
