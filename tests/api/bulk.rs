@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::fuzz_targets::seeds;
 use crate::{app, request, send};
 
+mod columns;
 mod numbers;
 
 const BULK: &str = "/v1/namespaces/ns/bulk";

@@ -21,7 +21,7 @@ use base64::engine::general_purpose::STANDARD;
 use uuid::Uuid;
 
 use super::decimals::Decimal;
-use super::plan::VECTOR_DIMS_MIN;
+use super::plan::{ROUNDED_COMPONENT_MAX, VECTOR_DIMS_MIN};
 use crate::types::document::RawValue;
 use crate::types::{AttributeType, ScalarType, Timestamp};
 
@@ -46,6 +46,17 @@ pub(super) enum Conversion {
     RoundedDecimals,
     TruncatedTimes,
     DurationsInSeconds,
+    PeriodStarts,
+}
+
+/// The meaning of a column's lists. A null is left out of a list, but that would move the later components of a vector.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum ListKind {
+    #[default]
+    Plain,
+    Vector,
+    /// The attribute has no type yet.
+    Undeclared,
 }
 
 type Values = Result<Vec<RawValue>, Unreadable>;
@@ -55,6 +66,7 @@ type Values = Result<Vec<RawValue>, Unreadable>;
 pub(super) struct ValueReader {
     /// The type that decimals are read as, if it is declared.
     pub(super) decimal_type: Option<ScalarType>,
+    pub(super) list_kind: ListKind,
     pub(super) conversions: BTreeSet<Conversion>,
 }
 
@@ -210,9 +222,16 @@ impl ValueReader {
     /// Reads lists, given the consecutive `spans` of their items.
     fn lists(&mut self, column: &dyn Array, items: &ArrayRef, spans: &[Range<usize>]) -> Values {
         if items.data_type().is_floating() {
+            let mut lengths = (spans.iter().enumerate())
+                .filter(|(row, _)| column.is_valid(*row))
+                .map(|(_, span)| span.len());
+            let dims = lengths.next().unwrap_or_default();
+            let may_be_vectors = self.list_kind == ListKind::Undeclared
+                && dims >= VECTOR_DIMS_MIN
+                && lengths.all(|length| length == dims);
             let list = |(row, span): (usize, &Range<usize>)| match column.is_null(row) {
                 true => Ok(RawValue::Null),
-                false => self.float_list(&items.slice(span.start, span.len())),
+                false => self.float_list(&items.slice(span.start, span.len()), may_be_vectors),
             };
             return spans.iter().enumerate().map(list).collect();
         }
@@ -235,9 +254,28 @@ impl ValueReader {
         }
     }
 
-    fn float_list(&mut self, items: &dyn Array) -> Result<RawValue, Unreadable> {
+    fn float_list(
+        &mut self,
+        items: &dyn Array,
+        may_be_vector: bool,
+    ) -> Result<RawValue, Unreadable> {
         if items.null_count() > 0 || items.is_empty() {
             let items = self.values(items)?;
+            // pandas saves NaN as null. The write refuses it, and names the row and the position.
+            let component = |item: &RawValue| match item {
+                RawValue::Float(number) => *number,
+                _ => f64::NAN,
+            };
+            let values: Vec<f64> = items.iter().map(component).collect();
+            let is_large = |number: &f64| number.abs() > ROUNDED_COMPONENT_MAX;
+            let is_vector = self.list_kind == ListKind::Vector
+                || (may_be_vector && !values.iter().any(is_large));
+            if is_vector && !values.is_empty() {
+                return Ok(RawValue::Numbers {
+                    values,
+                    integers: false,
+                });
+            }
             return Ok(self.without_nulls(items));
         }
         Ok(match items.data_type() {
@@ -253,7 +291,7 @@ impl ValueReader {
 
     fn without_nulls(&mut self, mut items: Vec<RawValue>) -> RawValue {
         let n_items = items.len();
-        items.retain(|item| *item != RawValue::Null);
+        items.retain(|item| *item != RawValue::Null || self.list_kind == ListKind::Vector);
         self.conversions
             .extend((items.len() < n_items).then_some(Conversion::DroppedListNulls));
         RawValue::Array(items)

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use arrow_buffer::NullBuffer;
-use arrow_schema::DataType;
+use arrow_schema::{DataType, Field};
 
-use super::arrays::{Conversion, UUID_BYTES, Unreadable, ValueReader, attribute_type};
+use super::arrays::{Conversion, ListKind, UUID_BYTES, Unreadable, ValueReader, attribute_type};
+use super::pandas::period_starts;
+use super::plan::VECTOR_ATTRIBUTE;
 use super::{Names, Piece, excerpt};
 use crate::error::{Error, Result};
 use crate::format::segment::restore_unsigned;
@@ -23,6 +25,10 @@ pub struct Columns {
     numbers_rows: bool,
     /// Whether a null is a value, as in a patch, where it removes the attribute.
     keeps_nulls: bool,
+    /// Whether floats without a value get their type too.
+    types_empty_columns: bool,
+    /// The names of the file's columns.
+    labels: Vec<String>,
     rows: u64,
     row_offset: u64,
     schema: SchemaSpec,
@@ -38,6 +44,8 @@ impl Columns {
             names,
             numbers_rows,
             keeps_nulls: false,
+            types_empty_columns: false,
+            labels: Vec::new(),
             rows: 0,
             row_offset: 0,
             schema: SchemaSpec::default(),
@@ -59,8 +67,20 @@ impl Columns {
         self
     }
 
-    /// Reads decimals as the types that their attributes have.
-    pub(crate) fn with_types(mut self, types: BTreeMap<String, AttributeType>) -> Self {
+    /// Gives every column its type, for a schema that later rows cannot add to.
+    pub(crate) fn typing_empty_columns(mut self, is_enabled: bool) -> Self {
+        self.types_empty_columns = is_enabled;
+        self
+    }
+
+    /// The names of the file's columns. Available after the first batch.
+    pub(crate) fn labels(&self) -> &[String] {
+        &self.labels
+    }
+
+    /// Reads decimals and lists as the types that their attributes have.
+    #[must_use]
+    pub fn with_types(mut self, types: BTreeMap<String, AttributeType>) -> Self {
         self.declared_types = types;
         self
     }
@@ -97,11 +117,15 @@ impl Columns {
         };
         if self.rows == 0 {
             piece.notes = self.names.unknown_exclusions(&names);
+            self.labels = names.iter().map(|name| (*name).to_owned()).collect();
         }
         self.rows += batch.num_rows() as u64;
         for (column_index, column) in batch.columns().iter().enumerate() {
-            let column = &restore_unsigned(column, fields.field(column_index));
+            let field = fields.field(column_index);
+            let column = &restore_unsigned(column, field);
             if Some(column_index) == ids {
+                let starts = period_starts(field, column)?;
+                let column = starts.as_ref().unwrap_or(column);
                 if *column.data_type() == DataType::FixedSizeBinary(UUID_BYTES) {
                     self.schema.id_kind = Some(IdKind::Uuid);
                 }
@@ -117,7 +141,7 @@ impl Columns {
                 }
             } else if !self.names.is_excluded(names[column_index]) {
                 let name = self.names.of(&Arc::from(names[column_index]));
-                self.push(&name, column, None, &mut piece)?;
+                self.push(&name, (field, column), None, &mut piece)?;
             }
         }
         Ok(piece)
@@ -127,7 +151,7 @@ impl Columns {
     fn push(
         &mut self,
         name: &Arc<str>,
-        column: &ArrayRef,
+        (field, column): (&Field, &ArrayRef),
         parent_nulls: Option<&NullBuffer>,
         piece: &mut Piece,
     ) -> Result<()> {
@@ -136,23 +160,43 @@ impl Columns {
             for (field, child) in parent.fields().iter().zip(parent.columns()) {
                 let child_name = Arc::from(format!("{name}.{}", field.name()));
                 if !self.names.is_excluded(&child_name) {
-                    self.push(&child_name, child, nulls.as_ref(), piece)?;
+                    self.push(
+                        &self.names.of(&child_name),
+                        (field, child),
+                        nulls.as_ref(),
+                        piece,
+                    )?;
                 }
             }
             return Ok(());
         }
-        if let Some(kind) = attribute_type(column.data_type()) {
-            let spec = AttributeSpec::plain(kind);
-            self.schema.attributes.insert(name.to_string(), spec);
-        }
         let mut reader = ValueReader::default();
-        if let Some(AttributeType::Scalar(kind) | AttributeType::Array(kind)) =
-            self.declared_types.get(&**name)
-        {
-            reader.decimal_type = Some(*kind);
+        let starts = period_starts(field, column)?;
+        reader
+            .conversions
+            .extend(starts.is_some().then_some(Conversion::PeriodStarts));
+        let column = starts.as_ref().unwrap_or(column);
+        match self.declared_types.get(&**name) {
+            Some(AttributeType::Scalar(kind) | AttributeType::Array(kind)) => {
+                reader.decimal_type = Some(*kind)
+            }
+            Some(AttributeType::Vector { .. }) => reader.list_kind = ListKind::Vector,
+            _ if &**name == VECTOR_ATTRIBUTE || has_lists_of_lists(column.data_type()) => {
+                reader.list_kind = ListKind::Vector
+            }
+            Some(_) => {}
+            None => reader.list_kind = ListKind::Undeclared,
         }
         let values = reader.values(column);
         let values = values.map_err(|cause| unreadable_error(name, &cause))?;
+        // pandas gives floats to a column without values, whatever the next batch or file may hold.
+        let is_untyped = *column.data_type() == DataType::Float64
+            && !self.types_empty_columns
+            && values.iter().all(|value| *value == RawValue::Null);
+        if let Some(kind) = attribute_type(column.data_type()).filter(|_| !is_untyped) {
+            let spec = AttributeSpec::plain(kind);
+            self.schema.attributes.insert(name.to_string(), spec);
+        }
         for (row, (document, value)) in piece.documents.iter_mut().zip(values).enumerate() {
             if value != RawValue::Null && parent_nulls.is_none_or(|nulls| nulls.is_valid(row)) {
                 document.attributes.push((Arc::clone(name), value));
@@ -172,6 +216,21 @@ impl Columns {
     }
 }
 
+/// Whether a column has the shape of lists of vectors.
+fn has_lists_of_lists(kind: &DataType) -> bool {
+    fn items(kind: &DataType) -> Option<&DataType> {
+        match kind {
+            DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => {
+                Some(item.data_type())
+            }
+            _ => None,
+        }
+    }
+    items(kind)
+        .and_then(items)
+        .is_some_and(DataType::is_numeric)
+}
+
 fn conversion_note(name: &str, conversion: Conversion) -> String {
     let explanation = match conversion {
         Conversion::DroppedListNulls => "has nulls inside lists, which were left out",
@@ -180,6 +239,7 @@ fn conversion_note(name: &str, conversion: Conversion) -> String {
         }
         Conversion::TruncatedTimes => "has times that were cut to whole milliseconds",
         Conversion::DurationsInSeconds => "has durations, which were read as seconds",
+        Conversion::PeriodStarts => "has periods, which were read as the times at which they start",
     };
     format!("`{name}` {explanation}")
 }

@@ -1,16 +1,23 @@
-//! Coerces file values to their declared types: strings to numbers, and numbers to dates.
+//! Coerces file values to their declared types: strings to numbers, numbers to dates, and other values to strings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::table;
-use crate::types::document::{Document, RawValue};
-use crate::types::{AttributeType, ScalarType, Timestamp};
+use crate::types::document::{Document, RawValue, SchemaSpec};
+use crate::types::{AttributeType, ScalarType, Timestamp, limits};
+
+/// Memory for a string without its text, bytes.
+const TEXT_BYTES: u64 = 64;
+/// Numbers of a list that become strings: bounds the memory that is taken before it is reserved.
+const NUMBERS_AS_TEXT_MAX: usize = 1 << 16;
 
 /// The attributes whose values are coerced, and their declared types.
 #[derive(Debug, Default)]
 pub struct TypeCoercion {
     kinds: BTreeMap<String, ScalarType>,
+    /// The attributes of text, each with whether it is a list.
+    texts: BTreeMap<String, bool>,
 }
 
 impl TypeCoercion {
@@ -27,21 +34,97 @@ impl TypeCoercion {
         });
         Self {
             kinds: kinds.collect(),
+            texts: BTreeMap::new(),
         }
     }
 
-    /// Coerces values where possible and leaves the rest to write validation.
-    pub fn apply(&self, documents: &mut [Document]) {
-        if self.kinds.is_empty() {
-            return;
+    /// Adds the strings that a load declares. Without that, another value in the place of a string is more likely a mistake.
+    pub(crate) fn with_texts(mut self, declarations: &SchemaSpec) -> Self {
+        let texts = declarations
+            .attributes
+            .iter()
+            .filter_map(|(name, spec)| match spec.kind {
+                AttributeType::Scalar(ScalarType::String) => Some((name.clone(), false)),
+                AttributeType::Array(ScalarType::String) => Some((name.clone(), true)),
+                _ => None,
+            });
+        self.texts = texts.collect();
+        self
+    }
+
+    /// Coerces values where possible and leaves the rest to write validation. Returns the memory of the new texts, bytes.
+    pub fn apply(&self, documents: &mut [Document]) -> u64 {
+        if self.kinds.is_empty() && self.texts.is_empty() {
+            return 0;
         }
         let attributes = documents.iter_mut().flat_map(|row| &mut row.attributes);
-        for (name, value) in attributes {
-            let kind = self.kinds.get(&**name);
-            if let Some(coerced_value) = kind.and_then(|kind| coerce(*kind, value)) {
-                *value = coerced_value;
-            }
+        attributes
+            .map(|(name, value)| self.apply_at(name, value))
+            .sum()
+    }
+
+    /// The parser bounds the depth.
+    fn apply_at(&self, path: &str, value: &mut RawValue) -> u64 {
+        if let RawValue::Object(entries) = value {
+            // Each entry repeats the path. The write refuses one that is too long.
+            let entries = entries
+                .iter_mut()
+                .filter(|_| path.len() <= limits::ATTRIBUTE_NAME_BYTES_MAX);
+            return entries
+                .map(|(key, value)| self.apply_at(&format!("{path}.{key}"), value))
+                .sum();
         }
+        if let Some(coerced_value) = self.kinds.get(path).and_then(|kind| coerce(*kind, value)) {
+            *value = coerced_value;
+        }
+        if matches!(value, RawValue::String(_)) {
+            return 0;
+        }
+        match self.texts.get(path) {
+            Some(true) => items_to_text(value),
+            Some(false) => to_text(value, true),
+            None => 0,
+        }
+    }
+}
+
+/// Replaces a number, a boolean or, if `takes_lists`, a list by its JSON. Returns the memory of that, bytes.
+fn to_text(value: &mut RawValue, takes_lists: bool) -> u64 {
+    let is_list = matches!(value, RawValue::Array(_) | RawValue::Numbers { .. });
+    let is_text_or_null = matches!(value, RawValue::String(_) | RawValue::Null);
+    if is_text_or_null || (is_list && !takes_lists) || !is_intact(value) {
+        return 0;
+    }
+    let text = value.to_string();
+    *value = RawValue::String(text.as_str().into());
+    TEXT_BYTES + text.len() as u64
+}
+
+/// Like [`to_text`], for each item of a list.
+fn items_to_text(list: &mut RawValue) -> u64 {
+    if let RawValue::Numbers { values, .. } = list
+        && values.len() <= NUMBERS_AS_TEXT_MAX
+    {
+        let item = |number: &f64| {
+            RawValue::integer_of(*number).map_or(RawValue::Float(*number), RawValue::Int)
+        };
+        *list = RawValue::Array(values.iter().map(item).collect());
+    }
+    match list {
+        RawValue::Array(items) => items.iter_mut().map(|item| to_text(item, false)).sum(),
+        _ => 0,
+    }
+}
+
+/// Whether a value is surely that of the file: the parser rounds integers beyond 64 bits, and cuts large objects short.
+fn is_intact(value: &RawValue) -> bool {
+    let is_intact_float = |number: &f64| number.abs() < u64::MAX as f64 / 2.0;
+    match value {
+        RawValue::Float(number) => is_intact_float(number),
+        RawValue::Numbers { values, .. } => values.iter().all(is_intact_float),
+        RawValue::Array(items) => items.iter().all(is_intact),
+        RawValue::Object(_) => false,
+        _ => true,
     }
 }
 

@@ -86,6 +86,15 @@ impl Decoder {
         self.schema.is_some()
     }
 
+    /// An entry of the schema's metadata.
+    pub(crate) fn schema_entry(&self, key: &str) -> Option<&str> {
+        self.schema
+            .as_ref()?
+            .metadata()
+            .get(key)
+            .map(String::as_str)
+    }
+
     /// Memory of the schema and the dictionaries, bytes.
     pub(crate) fn memory(&self) -> u64 {
         self.schema_bytes + self.dictionary_bytes.values().sum::<u64>()

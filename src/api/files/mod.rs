@@ -17,6 +17,7 @@ pub mod json;
 pub(crate) mod json_path;
 pub(crate) mod numbers;
 pub(crate) mod pages;
+pub(crate) mod pandas;
 pub mod plan;
 pub(crate) mod planner;
 pub(crate) mod size;

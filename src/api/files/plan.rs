@@ -21,7 +21,7 @@ const SENTENCE_WORDS_MIN: usize = 3;
 /// Bytes of the longest text without spaces that people may look for. Longer ones are digests or encoded data.
 const SEARCHED_WORD_BYTES_MAX: usize = 64;
 /// The largest component of a list that is rounded to a vector. Embeddings have smaller ones; prices and coordinates do not.
-const ROUNDED_COMPONENT_MAX: f64 = 10.0;
+pub(super) const ROUNDED_COMPONENT_MAX: f64 = 10.0;
 /// Range in which a number is a plausible date: 1990 to 2050. Narrow, since most numbers are not dates.
 const LIKELY_DATES: Range<Timestamp> = Timestamp(631_152_000_000)..Timestamp(2_524_608_000_000);
 /// The attribute that is implicitly a vector.
@@ -33,6 +33,9 @@ struct ValueStats {
     n_values: usize,
     n_floats: usize,
     n_integers: usize,
+    /// Whether a number, alone or in a list, is above the largest `int`, and whether one is negative or a fraction.
+    has_uint: bool,
+    has_non_uint: bool,
     /// Strings of at least `SENTENCE_WORDS_MIN` words.
     n_sentences: usize,
     max_text_bytes: usize,
@@ -112,7 +115,7 @@ pub fn plan(
         has_vectors: merged_schema
             .attributes
             .values()
-            .any(|spec| spec.kind.is_vector()),
+            .any(|spec| spec.kind.is_vector() || spec.multi_vector.is_some()),
         schema: merged_schema,
         notes: Vec::new(),
     };
@@ -206,6 +209,7 @@ fn is_rounded_in_vector(number: f64) -> bool {
 impl ValueStats {
     fn add(&mut self, value: &RawValue) {
         self.n_values += 1;
+        self.add_signs(value);
         match value {
             RawValue::Float(_) => self.n_floats += 1,
             RawValue::Int(_) | RawValue::Uint(_) => self.n_integers += 1,
@@ -261,6 +265,24 @@ impl ValueStats {
         }
     }
 
+    fn add_signs(&mut self, value: &RawValue) {
+        let items = match value {
+            RawValue::Array(items) => &items[..],
+            other => std::slice::from_ref(other),
+        };
+        for item in items {
+            match item {
+                RawValue::Uint(_) => self.has_uint = true,
+                RawValue::Int(0..) => {}
+                RawValue::Numbers {
+                    values,
+                    integers: true,
+                } if values.iter().all(|value| *value >= 0.0) => {}
+                _ => self.has_non_uint = true,
+            }
+        }
+    }
+
     /// Returns a note if the values may be intended as another type, saying how to declare it.
     fn type_hint(&self, name: &str) -> Option<String> {
         match self.first_value.as_ref()? {
@@ -268,6 +290,9 @@ impl ValueStats {
                 "`{name}` is text, though its first values are numbers (`{}`): declare it as `float` or `int` (`schema`) to \
                  filter and sort numerically",
                 excerpt(first_value)
+            )),
+            _ if self.has_uint && self.n_floats > 0 => Some(format!(
+                "`{name}` has integers from 2^63 beside fractions, so they were rounded: declare it as `string` to keep all digits (`schema`)"
             )),
             first_value if self.n_number_dates == self.n_values => {
                 let date = number_to_date(first_value)?.to_rfc3339();
@@ -306,6 +331,13 @@ impl ValueStats {
             return Some(AttributeSpec::plain(AttributeType::Scalar(
                 ScalarType::Float,
             )));
+        }
+        if self.has_uint && !self.has_non_uint {
+            return Some(AttributeSpec::plain(if self.n_integers > 0 {
+                AttributeType::Scalar(ScalarType::Uint)
+            } else {
+                AttributeType::Array(ScalarType::Uint)
+            }));
         }
         let kind = match self.n_values {
             n_values if self.n_texts == n_values => AttributeType::Scalar(ScalarType::String),

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 const BOM_BYTES_MAX: usize = 4;
 
 /// Bytes sampled to detect a code page.
-const SAMPLE_BYTES: usize = 64 << 10;
+pub(crate) const SAMPLE_BYTES: usize = 64 << 10;
 
 /// Streaming decoder for a text file.
 #[derive(Debug, Default)]
@@ -123,6 +123,27 @@ impl Text {
         self.encoding = EncodingState::Other(decoder);
         Ok(())
     }
+}
+
+/// The Unicode encoding that a text shows beyond doubt, whatever is said of the files beside it. `sample` may end within a character.
+pub fn evident_encoding(sample: &[u8]) -> Option<&'static str> {
+    if let Some((encoding, _)) = Encoding::for_bom(sample) {
+        return Some(encoding.name());
+    }
+    let is_utf8 = match std::str::from_utf8(sample) {
+        Ok(_) => true,
+        Err(error) => error.error_len().is_none() && sample.len() >= SAMPLE_BYTES,
+    };
+    // UTF-16 and ISO-2022-JP may consist of the bytes of ASCII, with its control characters.
+    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    let is_other = sample.contains(&0) || (sample.is_ascii() && sample.iter().any(is_control));
+    (is_utf8 && !is_other).then_some(encoding_rs::UTF_8.name())
+}
+
+/// Whether two names stand for the same encoding.
+pub fn is_same_encoding(first: &str, second: &str) -> bool {
+    let find = |name: &str| Encoding::for_label(name.as_bytes());
+    find(first) == find(second)
 }
 
 /// Whether non-UTF-8 text looks Western European, that is, its non-ASCII bytes are mostly isolated. They come in runs in other

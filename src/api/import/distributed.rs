@@ -90,9 +90,10 @@ impl<'a> Pieces<'a> {
 /// Declares the schema that an import of `sample` would infer, and begins a load. Errors: as an import.
 pub(crate) async fn begin_load(
     target: &dyn Target,
-    options: ImportOptions,
+    mut options: ImportOptions,
     sample: Upload,
 ) -> Result<LoadJob> {
+    options.is_sample = true;
     let description = existing(target.describe().await)?;
     let schema = description
         .map(|description| description.schema)

@@ -13,6 +13,15 @@ pub(super) fn row_failure(error: &Error, row: usize, line: u64) -> Failure {
     let error = reason.unwrap_or(message).trim_start_matches([':', ' ']);
     Failure {
         line,
-        error: error.to_owned(),
+        error: format!("{error}{}", advice(message)),
+    }
+}
+
+/// The ways out that a load has and a write has not, as the end of a write's message.
+pub(super) fn advice(message: &str) -> &'static str {
+    if message.ends_with("found array of array") {
+        "; declare it as `string` to keep its JSON, or as a list of vectors such as `[][2]f32` (`schema`), or leave it out (`exclude`)"
+    } else {
+        ""
     }
 }

@@ -22,16 +22,20 @@ const EXTENSIONS: [(&str, &str); 12] = [
 
 /// A family of formats that share a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Format {
+pub enum Format {
+    /// NDJSON and JSON.
     Json,
+    /// CSV and TSV.
     Table,
+    /// NumPy and fvecs.
     Vectors,
+    /// Parquet and Arrow.
     Columns,
 }
 
 impl Format {
     /// Determines the format from the option `format`, or else from the content type. Errors: `InvalidRequest`.
-    pub(super) fn detect(option: Option<&str>, content_type: Option<&str>) -> Result<Self> {
+    pub fn detect(option: Option<&str>, content_type: Option<&str>) -> Result<Self> {
         let content_type = content_type.unwrap_or_default();
         let media_type = content_type.split(';').next().unwrap_or_default().trim();
         match option.unwrap_or(media_type).to_ascii_lowercase().as_str() {

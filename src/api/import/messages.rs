@@ -11,6 +11,7 @@ use super::disk::{SpoolFile, spool_error};
 use super::reader::{ReadOutcome, reserve};
 use crate::error::Result;
 use crate::files::ipc::{self, Decoder, SMALLER_BATCHES_ADVICE, not_arrow};
+use crate::files::pandas::{self, RangeIndex};
 use crate::runtime::Lease;
 
 pub(super) const MAGIC: &[u8] = b"ARROW1";
@@ -71,6 +72,27 @@ impl MessageReader {
             blocks: Some(blocks.into()),
             ..Self::for_stream(lease)
         })
+    }
+
+    /// The index of pandas, if only the metadata of a file holds it. Errors: `InvalidRequest`.
+    pub(super) fn range_index(&self, file: &mut SpoolFile) -> Result<Option<RangeIndex>> {
+        let metadata = self.decoder.schema_entry(pandas::METADATA_KEY);
+        let Some(index) = metadata.and_then(RangeIndex::parse) else {
+            return Ok(None);
+        };
+        let (mut n_rows, mut unread_bytes) = (0_i64, file.bytes());
+        for block in self.blocks.iter().flatten() {
+            let length = ipc::metadata_length(block.metaDataLength().to_le_bytes())? as u64;
+            // Blocks that overlap could have the file read any number of times.
+            unread_bytes = (unread_bytes.checked_sub(length))
+                .ok_or_else(|| not_arrow("its batches overlap"))?;
+            let bytes = file.read(block.offset() as u64, length)?;
+            let after_marker = bytes.strip_prefix(&CONTINUATION_MARKER).unwrap_or(&bytes);
+            let message = ipc::message(after_marker.get(size_of::<u32>()..).unwrap_or_default())?;
+            let batch = message.header_as_record_batch();
+            n_rows = n_rows.saturating_add(batch.map_or(0, |batch| batch.length()));
+        }
+        Ok(index.fits(n_rows).then_some(index))
     }
 
     /// Like [`Self::next`], for a complete stream or file.

@@ -14,6 +14,7 @@ mod json_reader;
 mod library;
 mod loader;
 mod messages;
+mod named_columns;
 mod numbers;
 mod options;
 mod preview;
@@ -30,7 +31,7 @@ mod upload;
 
 pub(crate) use disk::{SpoolFile, SpoolSpace};
 pub(crate) use distributed::{begin_load, write_segments};
-pub use format::format_of_path;
+pub use format::{Format, format_of_path};
 pub use library::Import;
 pub(crate) use loader::load;
 pub use options::ImportOptions;

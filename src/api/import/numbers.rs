@@ -97,16 +97,17 @@ fn is_same_document(
     document: Document,
     now: Timestamp,
 ) -> bool {
-    // A vector that a model has added is not in the file.
+    // A vector that a model has added is not in the file. After a change of model, the earlier one's is a plain, optional vector.
     let is_added = |name: &str| {
         let mut values = document
             .attributes
             .iter()
             .filter(|(_, value)| *value != RawValue::Null);
-        schema
-            .get(name)
-            .is_some_and(|attribute| attribute.embedding.is_some())
-            && !values.any(|(other, _)| **other == *name)
+        schema.get(name).is_some_and(|attribute| {
+            let may_be_earlier =
+                schema.has_embeddings() && attribute.kind.is_vector() && attribute.optional;
+            attribute.embedding.is_some() || may_be_earlier
+        }) && !values.any(|(other, _)| **other == *name)
     };
     let mut stored_attributes = stored_row.attributes.clone();
     stored_attributes.retain(|(name, _)| !is_added(name));

@@ -16,7 +16,7 @@ use crate::wire::namespace::schema::parse_schema_body;
 use crate::wire::parameters::Parameters;
 
 /// The accepted parameter names.
-const PARAMETER_NAMES: [&str; 24] = [
+const PARAMETER_NAMES: [&str; 25] = [
     "ttl_seconds",
     "nested",
     "on_error",
@@ -41,6 +41,7 @@ const PARAMETER_NAMES: [&str; 24] = [
     "object",
     "row_offset",
     "long_text",
+    "require",
 ];
 /// The largest `row_offset`. Numbers stay far below the largest id.
 const ROW_OFFSET_MAX: u64 = 1 << 53;
@@ -68,7 +69,11 @@ pub struct ImportOptions {
     pub(super) format: Option<String>,
     lacks_header: bool,
     pub(super) quoting: Option<QuoteStyle>,
-    column_types: BTreeMap<String, ColumnType>,
+    pub(super) column_types: BTreeMap<String, ColumnType>,
+    /// The columns without which the file is refused.
+    pub(super) required_columns: BTreeSet<String>,
+    /// Whether the rows only fix the schema of a distributed load.
+    pub(super) is_sample: bool,
     /// The path of the rows in a JSON document.
     pub(super) path: Option<String>,
     /// Attributes that every document gets.
@@ -293,6 +298,7 @@ impl ImportOptions {
             "path" => return Ok(self.path(value)),
             "header" => return Ok(self.header(parameter.flag(name)?)),
             "json" => self.json_columns.extend([value.to_owned()]),
+            "require" => self.required_columns.extend([value.to_owned()]),
             "object" => self.objects.extend([value.to_owned()]),
             "column" => {
                 self.column_types

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 
-use super::failures::{REPORTED_FAILURES_MAX, row_failure};
+use super::failures::{REPORTED_FAILURES_MAX, advice, row_failure};
 use crate::engine::Widener;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::files::Piece;
 use crate::types::NamespaceSchema;
 use crate::types::document::{Document, RawValue, WriteBatch};
@@ -33,7 +33,10 @@ pub(super) fn validate(
             .row()
             .filter(|row| skips_invalid_rows && *row < batch.upserts.len())
         else {
-            return Err(error);
+            return Err(match advice(error.message()) {
+                "" => error,
+                advice => Error::invalid(format!("{}{advice}", error.message())),
+            });
         };
         if piece.failures.len() < REPORTED_FAILURES_MAX {
             batch.upserts.remove(row);

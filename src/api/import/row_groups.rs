@@ -19,6 +19,7 @@ use super::reader::{ReadOutcome, reserve};
 use crate::error::Result;
 use crate::files::footer::{self, not_parquet};
 use crate::files::pages::{BATCH_SIZES, ChunkMemory, PageHeader, check_codec};
+use crate::files::pandas::{self, RangeIndex};
 use crate::runtime::Lease;
 
 pub(super) const MAGIC: &[u8] = b"PAR1";
@@ -78,6 +79,14 @@ impl RowGroupReader {
             batches: None,
             lease,
         })
+    }
+
+    /// The index of pandas, if only the metadata holds it.
+    pub(super) fn range_index(&self) -> Option<RangeIndex> {
+        let file = self.metadata.metadata().file_metadata();
+        let mut pairs = file.key_value_metadata()?.iter();
+        let pair = pairs.find(|pair| pair.key == pandas::METADATA_KEY)?;
+        RangeIndex::parse(pair.value.as_ref()?).filter(|index| index.fits(file.num_rows()))
     }
 
     /// Whether the file may have text that the library takes for UTF-8 without checking it.

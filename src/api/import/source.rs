@@ -8,6 +8,7 @@ use super::decompress::Decompressor;
 use super::disk::SpoolFile;
 use super::format::Format;
 use super::json_reader::JsonReader;
+use super::named_columns::NamedColumns;
 use super::options::ImportOptions;
 use super::reader::{ReadOutcome, reserve, reserve_piece};
 use super::reshape::Reshaper;
@@ -48,6 +49,7 @@ pub(super) struct Source {
     input_lease: Lease,
     piece_lease: Lease,
     reshaper: Reshaper,
+    named_columns: NamedColumns,
     coercion: TypeCoercion,
     planner: Planner,
     is_keyed: bool,
@@ -114,6 +116,7 @@ impl Source {
                 Format::Columns => {
                     let columns = Columns::new(options.names.clone(), options.numbers_rows)
                         .with_row_offset(options.row_offset)
+                        .typing_empty_columns(options.is_sample)
                         .with_types(types.clone());
                     Reader::Spooled(Box::new(Spool::new(
                         columns,
@@ -133,7 +136,8 @@ impl Source {
             input_lease: Lease::new(budget.clone()),
             piece_lease: Lease::new(budget.clone()),
             budget,
-            coercion: TypeCoercion::new(&types),
+            coercion: TypeCoercion::new(&types).with_texts(&options.schema),
+            named_columns: NamedColumns::new(options),
             reshaper: Reshaper::new(options),
             planner: Planner::new(schema, &options.schema, options.unfilters_long_text),
             is_keyed,
@@ -168,7 +172,9 @@ impl Source {
                     return self.complete(parsed_piece).map(Step::Piece);
                 }
                 Ok(ReadOutcome::Busy(bytes)) => bytes,
-                Ok(ReadOutcome::NeedInput) if self.is_input_consumed => return Ok(Step::End),
+                Ok(ReadOutcome::NeedInput) if self.is_input_consumed => {
+                    return self.named_columns.finish().map(|_| Step::End);
+                }
                 Ok(ReadOutcome::NeedInput) if self.frames.is_empty() && !self.has_ended => {
                     return Ok(Step::NeedInput);
                 }
@@ -226,20 +232,24 @@ impl Source {
 
     /// Memory of the input that is in no piece yet, bytes.
     fn buffered_memory(&self) -> u64 {
-        let pending_bytes = match &self.reader {
-            Reader::Json(json) => json.buffered_bytes(),
-            Reader::Table(table) => table.buffered_bytes(),
-            Reader::Vectors(vectors) => vectors.buffered_bytes(),
-            Reader::Spooled(_) => 0,
-        };
-        (pending_bytes + self.decompressor.memory()) as u64
+        (self.reader.buffered_bytes() + self.decompressor.memory()) as u64
     }
 
     /// Reshapes a piece and plans its schema. It has left its reader, so this cannot wait for memory and be repeated.
     fn complete(&mut self, mut parsed: ParsedPiece) -> Result<ParsedPiece> {
         let meter = Meter::new(self.budget.clone(), 0, PARSED_BYTES_MAX);
+        for document in parsed.piece.documents.chunks_mut(1) {
+            meter.charge(self.coercion.apply(document))?;
+        }
         self.reshaper.apply(&mut parsed.piece, &meter)?;
         parsed.permits.extend(meter.into_permits());
+        let columns = self.reader.columns();
+        self.named_columns
+            .look_at(&parsed.piece.documents, columns.as_deref());
+        // Any later document of JSON may bring a new field.
+        if columns.is_some() || (self.is_input_consumed && self.reader.buffered_bytes() == 0) {
+            parsed.piece.notes.extend(self.named_columns.finish()?);
+        }
         parsed.plan = self.plan(&parsed.piece.documents);
         parsed.piece.notes.append(&mut parsed.plan.notes);
         Ok(parsed)
@@ -313,7 +323,6 @@ impl Source {
             self.has_noted_encoding = true;
             piece.notes.push(format!("the text was read as {encoding}"));
         }
-        self.coercion.apply(&mut piece.documents);
         let mut permits = meter.into_permits();
         permits.extend(self.piece_lease.take());
         Ok(ReadOutcome::Ready(ParsedPiece {
@@ -327,6 +336,25 @@ impl Source {
 }
 
 impl Reader {
+    fn buffered_bytes(&self) -> usize {
+        match self {
+            Self::Json(json) => json.buffered_bytes(),
+            Self::Table(table) => table.buffered_bytes(),
+            Self::Vectors(vectors) => vectors.buffered_bytes(),
+            Self::Spooled(_) => 0,
+        }
+    }
+
+    /// The names of the file's columns; `None` if each row has its own.
+    fn columns(&self) -> Option<Vec<String>> {
+        match self {
+            Self::Json(_) => None,
+            Self::Vectors(_) => Some(vec!["vector".to_owned()]),
+            Self::Table(table) => Some(table.labels()),
+            Self::Spooled(spool) => Some(spool.labels().to_vec()),
+        }
+    }
+
     /// The attribute types derived from the file's columns.
     fn schema(&self) -> SchemaSpec {
         match self {

@@ -14,6 +14,7 @@ use super::row_groups::{self, RowGroupReader};
 use crate::error::{Error, Result};
 use crate::files::columns::Columns;
 use crate::files::ipc::not_arrow;
+use crate::files::pandas::RangeIndex;
 use crate::files::size::Size;
 use crate::files::{PIECE_ROWS, Piece};
 use crate::runtime::{Lease, MemoryBudget};
@@ -35,6 +36,7 @@ pub(super) struct Spool {
     batches: Batches,
     budget: MemoryBudget,
     columns: Columns,
+    range_index: Option<RangeIndex>,
     /// The rows of the last batch that are in no piece yet.
     remaining_rows: Option<RecordBatch>,
     /// The piece that is being filled, and its size.
@@ -67,6 +69,7 @@ impl Spool {
             batches: Batches::Unopened,
             budget,
             columns,
+            range_index: None,
             remaining_rows: None,
             piece: Piece::default(),
             size: Size::default(),
@@ -122,7 +125,13 @@ impl Spool {
                 ReadOutcome::Ready(batch) if batch.num_rows() == 0 => {
                     return Ok(ReadOutcome::Busy(batch.get_array_memory_size() as u64));
                 }
-                ReadOutcome::Ready(batch) => self.remaining_rows.insert(batch).clone(),
+                ReadOutcome::Ready(batch) => {
+                    let batch = match &mut self.range_index {
+                        Some(index) => index.add_to(batch)?,
+                        None => batch,
+                    };
+                    self.remaining_rows.insert(batch).clone()
+                }
                 ReadOutcome::Busy(bytes) => return Ok(ReadOutcome::Busy(bytes)),
                 ReadOutcome::NeedInput if self.piece.documents.is_empty() => {
                     return Ok(ReadOutcome::NeedInput);
@@ -185,9 +194,13 @@ impl Spool {
                 let lease = Lease::new(self.budget.clone());
                 let magic = self.file.read(0, messages::MAGIC.len() as u64)?;
                 self.batches = if magic.starts_with(row_groups::MAGIC) {
-                    Batches::Parquet(Box::new(RowGroupReader::open(&mut self.file, lease)?))
+                    let groups = RowGroupReader::open(&mut self.file, lease)?;
+                    self.range_index = groups.range_index();
+                    Batches::Parquet(Box::new(groups))
                 } else if magic == messages::MAGIC {
-                    Batches::Arrow(MessageReader::for_file(&mut self.file, lease)?)
+                    let messages = MessageReader::for_file(&mut self.file, lease)?;
+                    self.range_index = messages.range_index(&mut self.file)?;
+                    Batches::Arrow(messages)
                 } else {
                     self.file.seek(0)?;
                     Batches::Arrow(MessageReader::for_stream(lease))
@@ -200,6 +213,10 @@ impl Spool {
     /// Digest of the completed file.
     pub(super) fn digest(&self) -> u128 {
         self.digest
+    }
+
+    pub(super) fn labels(&self) -> &[String] {
+        self.columns.labels()
     }
 
     pub(super) fn schema(&self) -> SchemaSpec {

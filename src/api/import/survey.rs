@@ -9,6 +9,7 @@ use super::format::Format;
 use super::options::ImportOptions;
 use crate::error::{Error, Result};
 use crate::files::table::{QuoteStyle, SurveyedTable, Table, TableOptions, retype};
+use crate::files::text::{SAMPLE_BYTES, evident_encoding, is_same_encoding};
 use crate::types::NamespaceSchema;
 
 /// Bytes that are read at a time.
@@ -70,6 +71,29 @@ impl Survey {
         Ok(())
     }
 
+    /// The encoding of a file that is evidently Unicode, if the options name another. Errors: as [`Self::add`].
+    pub fn own_encoding<R: Read>(
+        options: &ImportOptions,
+        compression: Option<&str>,
+        open: impl FnOnce() -> io::Result<R>,
+    ) -> Result<Option<&'static str>> {
+        let format = Format::detect(options.format.as_deref(), None)?;
+        let (Some(named), Format::Table | Format::Json) = (&options.encoding, format) else {
+            return Ok(None);
+        };
+        let mut sample = Vec::new();
+        let mut file = open().map_err(read_error)?;
+        read_plain(&mut file, compression, |bytes, _| {
+            sample.extend_from_slice(&bytes);
+            if sample.is_ascii() && !sample.contains(&0) {
+                sample.clear();
+            }
+            Ok(sample.len() < SAMPLE_BYTES)
+        })?;
+        let encoding = evident_encoding(&sample).filter(|_| !sample.is_empty());
+        Ok(encoding.filter(|encoding| !is_same_encoding(encoding, named)))
+    }
+
     /// Adds a file that cannot be read twice.
     pub fn skip(&mut self) {
         self.tables.push(SurveyedTable::default());
@@ -101,14 +125,22 @@ fn read_table(
     options: &ImportOptions,
     compression: Option<&str>,
 ) -> Result<()> {
-    let (mut decompressor, mut decoder) =
-        (Decompressor::new(compression)?, options.text_decoder()?);
-    let mut push = |plain_bytes: Bytes, is_last: bool| {
+    let mut decoder = options.text_decoder()?;
+    read_plain(file, compression, |plain_bytes, is_last| {
         let mut text = Vec::with_capacity(plain_bytes.len());
         decoder.push(&plain_bytes, is_last, &mut text)?;
         table.push(&text);
-        table.survey(is_last)
-    };
+        table.survey(is_last).map(|()| true)
+    })
+}
+
+/// Decompresses a file. `push` gets each part and whether it is the last, and returns whether it wants more.
+fn read_plain(
+    file: &mut dyn Read,
+    compression: Option<&str>,
+    mut push: impl FnMut(Bytes, bool) -> Result<bool>,
+) -> Result<()> {
+    let mut decompressor = Decompressor::new(compression)?;
     loop {
         let mut frame = Vec::new();
         if file
@@ -117,11 +149,13 @@ fn read_table(
             .map_err(read_error)?
             == 0
         {
-            return push(decompressor.finish()?, true);
+            return push(decompressor.finish()?, true).map(drop);
         }
         let mut frame = Bytes::from(frame);
         while !frame.is_empty() {
-            push(decompressor.decompress(&mut frame)?, false)?;
+            if !push(decompressor.decompress(&mut frame)?, false)? {
+                return Ok(());
+            }
         }
     }
 }

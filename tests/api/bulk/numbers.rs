@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{CSV, Headers, NDJSON, load, rows};
 use crate::fuzz_targets::seeds;
-use crate::{app, request, send};
+use crate::{app, models, request, send};
 
 const NUMBERED: &str = "?number_rows=true";
 
@@ -166,4 +166,28 @@ async fn keyed_load_resumes_after_its_documents_have_changed() {
         rows(&app).await,
         json!([{"id": 1, "t": "edited"}, {"id": 2, "t": "b"}])
     );
+}
+
+#[tokio::test]
+async fn numbered_file_can_be_loaded_again_after_a_change_of_model() {
+    let (rig, _provider) = models::start().await;
+    let schema = json!({"id": "uint", "text": {"type": "string", "embed": models::MODEL}});
+    rig.write(json!({"create_namespace": true, "schema": schema}))
+        .await;
+    let load_status = async |file: &'static str| {
+        let path = "/v1/namespaces/t/bulk?format=csv&number_rows=true";
+        send(&rig.app, request("POST", path, file)).await.0
+    };
+    assert_eq!(load_status("text\nboat\n").await, 200);
+    rig.ok("DELETE", "embeddings/embed_text", Value::Null).await;
+    // Without a model, the load would leave the document with no vector at all.
+    assert_eq!(load_status("text\nboat\n").await, 400);
+    rig.ok(
+        "PUT",
+        "embeddings/v2",
+        json!({"source": "text", "model": "cohere/small"}),
+    )
+    .await;
+    assert_eq!(load_status("text\nboat\n").await, 200);
+    assert_eq!(load_status("text\nsky\n").await, 400);
 }

@@ -87,6 +87,22 @@ fn strip_grouping(integer_part: &str, group: char) -> Option<String> {
     is_grouped.then(|| integer_part.replace(group, ""))
 }
 
+/// Whether a text is an IPv4 address, or has three or more full groups of digits, as telephone and account numbers do. Commas
+/// group only numbers.
+pub(super) fn resembles_code(text: &str) -> bool {
+    let has_full_groups = |sign: char| {
+        let is_full =
+            |group: &str| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit());
+        text.split(sign).all(is_full)
+    };
+    is_address(text)
+        || (text.len() >= "000.000.000".len() && ['.', ' '].into_iter().any(has_full_groups))
+}
+
+pub(super) fn is_address(text: &str) -> bool {
+    text.parse::<std::net::Ipv4Addr>().is_ok()
+}
+
 pub(super) const BOOLEAN_PAIRS: usize = 10;
 /// Pairs of localized boolean literals that spreadsheets write.
 const BOOLEAN_LITERALS: [(&str, &str); BOOLEAN_PAIRS] = [

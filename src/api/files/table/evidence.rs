@@ -37,6 +37,9 @@ pub(super) struct Evidence {
     lacks_date_order: [bool; 3],
     has_non_list: bool,
     has_non_amount: bool,
+    /// Whether a value is no network address, and whether one is no code of grouped digits either.
+    has_non_address: bool,
+    has_non_grouped_code: bool,
     pub(super) has_abbreviated_list: bool,
     /// Whether a value that is no plain integer has a digit, as a code has and a word such as `Total` has not.
     has_code: bool,
@@ -126,6 +129,8 @@ impl Evidence {
             (self.has_non_list, self.has_abbreviated_list) = (true, lists::is_abbreviated(text));
         }
         self.has_non_amount = self.has_non_amount || !is_amount(text);
+        self.has_non_address = self.has_non_address || !cell::is_address(text);
+        self.has_non_grouped_code = self.has_non_grouped_code || !cell::resembles_code(text);
     }
 
     fn add_number(&mut self, text: &str, line: u64) {
@@ -190,6 +195,13 @@ impl Evidence {
     /// Whether every value is a number in this format.
     pub(super) fn fits(&self, style: Style) -> bool {
         self.numbers(style).count == self.n_values
+    }
+
+    /// Whether every value only looks like a grouped number. A user who names the decimal separator expects such numbers.
+    pub(super) fn has_grouped_codes(&self, is_decimal_given: bool) -> bool {
+        self.n_values > 0
+            && !self.has_non_grouped_code
+            && !(is_decimal_given && self.has_non_address)
     }
 
     /// Whether its commas may separate the items of lists.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::cell::{self, DateOrder, Style};
 use super::options::TableOptions;
+use super::row_names;
 use super::rows::Row;
 use super::sniff::{SAMPLE_ROWS, usual_width};
 use crate::error::{Error, Result};
@@ -12,7 +13,7 @@ use crate::files::{check_columns, excerpt};
 use crate::types::limits;
 use crate::types::schema::validate_attribute_name;
 
-const HEADER_ADVICE: &str = "if the file has no header, say so (`header`, `--no-header`)";
+const HEADER_ADVICE: &str = "if the file has no header, say so (`header=false`)";
 
 /// A column that is loaded.
 #[derive(Debug)]
@@ -50,7 +51,7 @@ pub(super) fn take(
     };
     let position =
         position.ok_or_else(|| Error::invalid("the table is empty: expected a header row"))?;
-    let first_row = rows[position].clone();
+    let mut first_row = rows[position].clone();
     if rows[..position].iter().any(|row| !row.is_empty()) {
         notes.push(format!(
             "the header is on line {}: earlier lines were skipped",
@@ -65,6 +66,10 @@ pub(super) fn take(
         .len()
         .max(if n_rows > 1 { body_width } else { 0 });
     check_columns(width as u64)?;
+    let lacks_one_name = !options.lacks_header && width == first_row.record.len() + 1;
+    if lacks_one_name && row_names::are_first(&first_row, rows, options.id_name())? {
+        first_row.record = [&b""[..]].into_iter().chain(&first_row.record).collect();
+    }
     let cells = (0..width).map(|index| {
         if options.lacks_header {
             ""
@@ -123,7 +128,7 @@ fn find(rows: &[Row], options: &TableOptions) -> Option<usize> {
             && !is_separator_directive(row)
     })?;
     // Unless it lacks some names, and the first full row is data.
-    let id_name = options.names.id.as_deref().unwrap_or("id");
+    let id_name = options.id_name();
     let names_id = |row: &Row| {
         row.cells()
             .any(|cell| cell.trim().eq_ignore_ascii_case(id_name))
@@ -139,14 +144,21 @@ fn find(rows: &[Row], options: &TableOptions) -> Option<usize> {
                 .filter(|cell| !cell.trim().is_empty())
                 .take(1)
                 .any(is_number_or_date);
+        let first = &later_rows[0];
+        let is_above_row_names = first.line == row.line + 1
+            && count_filled_cells(row) == row.record.len()
+            && row.record.len() + 1 == first.record.len()
+            && !row.cells().any(is_number_or_date)
+            && ((row.starts_with_quote && first.starts_with_quote)
+                || (row.record.len() > 1 && first.cells().any(is_number_or_date)));
         !is_separator_directive(row)
-            && !names_id(&later_rows[0])
-            && (names_id(row) || is_above_data)
+            && !names_id(first)
+            && (names_id(row) || is_above_data || is_above_row_names)
     });
     Some(partial_header.unwrap_or(first_full_row))
 }
 
-fn is_number_or_date(cell: &str) -> bool {
+pub(super) fn is_number_or_date(cell: &str) -> bool {
     let text = cell.trim();
     Style::ALL
         .into_iter()

@@ -84,7 +84,16 @@ fn own_style(
     }
     match Style::ALL.map(|style| evidence.fits(style)) {
         _ if is_text || options.decimal.is_some() || evidence.has_versions() => OwnStyle::Unknown,
+        _ if declared_type.is_none() && evidence.has_grouped_codes(false) => OwnStyle::Unknown,
         [true, false] => OwnStyle::Known(Style::Point),
+        // Between commas, points alone are no evidence: `1.100.200` may be a version.
+        [false, true]
+            if separator == b','
+                && declared_type.is_none()
+                && !evidence.numbers(Style::Comma).has_float =>
+        {
+            OwnStyle::Unknown
+        }
         [false, true]
             if separator != b',' || declared_type.is_some() || !evidence.has_doubtful_commas() =>
         {
@@ -159,6 +168,13 @@ fn decide_column(
         };
     }
     let (kind, reason) = match heading.is_id {
+        _ if evidence.has_grouped_codes(options.decimal.is_some()) => {
+            let reason = format!(
+                "is text, since values such as `{}` look like codes: if they are numbers, give its type (`column`)",
+                evidence.first_value
+            );
+            (Kind::Text, Some(reason))
+        }
         true if evidence.has_integer_ids(style) => (Kind::Int(style), None),
         true => (Kind::Text, None),
         false if &*heading.name == VECTOR_ATTRIBUTE => (Kind::List, None),

@@ -12,7 +12,9 @@ mod infer;
 mod lists;
 mod options;
 mod quotes;
+mod row_names;
 mod rows;
+mod single_column;
 mod sniff;
 mod survey;
 
@@ -25,6 +27,7 @@ use self::header::Header;
 use self::infer::Decision;
 use self::quotes::QuoteFault;
 use self::rows::{Dialect, Row, count_lines, parse_rows};
+use self::single_column::NO_SEPARATOR;
 use self::survey::SurveyedColumn;
 use super::{Failure, Piece, PieceBuffer, excerpt};
 use crate::error::{Error, Fact, Result};
@@ -112,6 +115,12 @@ impl Table {
         schema
     }
 
+    /// The names in the file of the columns that are loaded. Available after the first piece.
+    pub(crate) fn labels(&self) -> Vec<String> {
+        let headings = self.header.iter().flat_map(|header| &header.headings);
+        headings.map(|heading| heading.label.clone()).collect()
+    }
+
     /// Bytes of input that wait for their piece.
     pub(crate) fn buffered_bytes(&self) -> usize {
         self.buffer.text.len() + self.next_piece.as_ref().map_or(0, |(text, _)| text.len())
@@ -123,7 +132,7 @@ impl Table {
             let (width, mut memory) = (self.header.as_ref().map(|header| header.width), 0);
             let piece_text = self.buffer.cut(is_eof, |text, is_last_window| {
                 let dialect = *self.dialect.get_or_insert_with(|| {
-                    let separator = sniff::separator(text, self.options.quoting);
+                    let separator = sniff::separator(text, &self.options);
                     let detect = || QuoteStyle::detect(text, separator, is_last_window);
                     let quoting = self.options.quoting.unwrap_or_else(detect);
                     Dialect { separator, quoting }
@@ -249,6 +258,10 @@ impl Table {
                 self.notes
                     .push("a backslash within quotes was read as an escape (`quoting`)".to_owned());
             }
+            if dialect.separator == NO_SEPARATOR {
+                let note = "the table was read as one column, whose values contain commas: if its first line is a title, remove that";
+                self.notes.push(note.to_owned());
+            }
             self.header = Some(header::take(&mut rows, &self.options, &mut self.notes)?);
         }
         Ok(Some((rows, text)))
@@ -274,8 +287,12 @@ impl Table {
         infer::decide(&columns, self.separator(), &self.options)
     }
 
+    /// The separator as a hint to the format of numbers. A single column gives none.
     fn separator(&self) -> u8 {
-        self.dialect.map_or(b',', |dialect| dialect.separator)
+        let separator = self.dialect.map(|dialect| dialect.separator);
+        separator
+            .filter(|separator| *separator != NO_SEPARATOR)
+            .unwrap_or(b',')
     }
 
     fn parse_row(&self, row: &Row) -> std::result::Result<Document, String> {

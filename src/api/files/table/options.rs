@@ -31,3 +31,10 @@ pub struct TableOptions {
     /// The quoting.
     pub quoting: Option<QuoteStyle>,
 }
+
+impl TableOptions {
+    /// The name of the column of ids.
+    pub(super) fn id_name(&self) -> &str {
+        self.names.id.as_deref().unwrap_or("id")
+    }
+}

@@ -17,6 +17,7 @@ pub(super) struct Row {
     pub(super) record: ByteRecord,
     /// The row's first line in the file, 1-based.
     pub(super) line: u64,
+    pub(super) starts_with_quote: bool,
     /// The first fault of its quotes, with the line where that cell begins.
     pub(super) fault: Option<(QuoteFault, u64)>,
 }
@@ -67,6 +68,7 @@ pub(super) fn parse_rows(text: &[u8], dialect: Dialect, lines_before: u64) -> Ve
         rows.push(Row {
             record: exact_size_record,
             line: line_at(n_blanks),
+            starts_with_quote: row_text.get(n_blanks) == Some(&b'"'),
             fault: fault.map(|(fault, offset, _)| (fault, line_at(offset))),
         });
         (start, line) = (end, line_at(row_text.len()));

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::options::TableOptions;
 use super::quotes::QuoteStyle;
 use super::rows::{Dialect, Row, parse_rows};
+use super::single_column::{NO_SEPARATOR, is_single_column};
 
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// Bytes sampled to detect the separator.
@@ -12,18 +14,18 @@ const SAMPLE_BYTES: usize = 64 << 10;
 pub(super) const SAMPLE_ROWS: usize = 50;
 
 /// Picks the separator that splits the most rows into the same number of cells.
-pub(super) fn separator(text: &[u8], quoting: Option<QuoteStyle>) -> u8 {
+pub(super) fn separator(text: &[u8], options: &TableOptions) -> u8 {
     if let Some(directive_separator) = declared_separator(text) {
         return directive_separator;
     }
     let sample = &text[..text.len().min(SAMPLE_BYTES)];
-    let best_separator = SEPARATORS.into_iter().max_by_key(|separator| {
-        let is_whole = sample.len() == text.len();
+    let is_whole = sample.len() == text.len();
+    let sample_rows = |separator: u8| {
         let dialect = Dialect {
-            separator: *separator,
+            separator,
             // A quote that is never closed would hide all later rows.
-            quoting: quoting.unwrap_or_else(|| {
-                match QuoteStyle::Double.first_fault(sample, *separator) {
+            quoting: options.quoting.unwrap_or_else(|| {
+                match QuoteStyle::Double.first_fault(sample, separator) {
                     Some((_, _, true)) if is_whole => QuoteStyle::None,
                     _ => QuoteStyle::Double,
                 }
@@ -31,6 +33,10 @@ pub(super) fn separator(text: &[u8], quoting: Option<QuoteStyle>) -> u8 {
         };
         let mut rows = parse_rows(sample, dialect, 0);
         rows.retain(|row| !row.is_empty());
+        rows
+    };
+    let best_separator = SEPARATORS.into_iter().max_by_key(|separator| {
+        let mut rows = sample_rows(*separator);
         // The last row may be truncated.
         rows.truncate(SAMPLE_ROWS.min(rows.len().saturating_sub(1)).max(1));
         let (width, n_rows) = usual_width(&rows);
@@ -41,7 +47,17 @@ pub(super) fn separator(text: &[u8], quoting: Option<QuoteStyle>) -> u8 {
             .position(|candidate| candidate == separator);
         (width > 1, n_rows, width, preference)
     });
-    best_separator.unwrap_or(b',')
+    let separator = best_separator.unwrap_or(b',');
+    if separator != b',' || options.lacks_header {
+        return separator;
+    }
+    let mut rows = sample_rows(separator);
+    rows.truncate(SAMPLE_ROWS.min(rows.len().saturating_sub(usize::from(!is_whole))));
+    if is_single_column(&rows, options.id_name()) {
+        NO_SEPARATOR
+    } else {
+        separator
+    }
 }
 
 /// Parses the `sep=;` directive that spreadsheets write on the first line.

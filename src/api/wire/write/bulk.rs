@@ -237,6 +237,14 @@ fn flatten(
         flat_attributes.retain(|(name, _)| !is_below(name, path));
         take_value(&mut flat_attributes, path);
     }
+    if last_flattened_name.is_some() && !names.renamed.is_empty() {
+        for (name, _) in flat_attributes
+            .iter_mut()
+            .filter(|(name, _)| name.contains('.'))
+        {
+            *name = names.of(name);
+        }
+    }
     document.attributes = flat_attributes;
     Ok(last_flattened_name)
 }
