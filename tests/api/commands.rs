@@ -8,7 +8,13 @@ use serde_json::{Value, json};
 mod files;
 mod lines;
 mod locations;
+mod options;
+mod round_trips;
+mod sources;
+mod tables;
 mod texts;
+#[cfg(unix)]
+mod walks;
 
 fn run(dir: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));

@@ -37,20 +37,20 @@ pub(super) fn import(dir: &Path, arguments: &str) -> (bool, String) {
 }
 
 /// Imports one file, in which ` / ` ends a line. `command` begins with its name.
-fn import_text(command: &str, text: &str) -> (TempDir, bool, String) {
+pub(super) fn import_text(command: &str, text: &str) -> (TempDir, bool, String) {
     let name = command.split(' ').next().expect("a name");
     let dir = folder(&[(name, text.replace(" / ", "\n").as_bytes())]);
     let (is_done, told) = import(dir.path(), command);
     (dir, is_done, told)
 }
 
-fn expect_rows(command: &str, text: &str, rows: Value, note: &str) {
+pub(super) fn expect_rows(command: &str, text: &str, rows: Value, note: &str) {
     let (dir, is_done, told) = import_text(command, text);
     assert!(is_done && told.contains(note), "{text}: {told}");
     assert_eq!(rows_of(dir.path(), &["t"]), rows, "{text}");
 }
 
-fn expect_refusal(command: &str, text: &str, cause: &str) {
+pub(super) fn expect_refusal(command: &str, text: &str, cause: &str) {
     let (dir, is_done, told) = import_text(command, text);
     assert!(!is_done && told.contains(cause), "{text}: {told}");
     assert!(
@@ -60,7 +60,7 @@ fn expect_refusal(command: &str, text: &str, cause: &str) {
 }
 
 /// Imports a column `c`, and expects its values.
-fn expect_column(cells: &[&str], values: Value, note: &str) {
+pub(super) fn expect_column(cells: &[&str], values: Value, note: &str) {
     let line = |(cell, id): (&&str, u64)| format!("{id},\"{}\"\n", cell.replace('"', "\"\""));
     let text = format!(
         "id,c\n{}",

@@ -1,5 +1,6 @@
 //! The arguments of `elacsym import`, and the parameters of a load that they stand for.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -30,7 +31,7 @@ pub(in crate::cli) struct ImportArgs {
     pub(super) target: TargetArgs,
     /// Files, directories, patterns such as 'data/*.csv', https:// and s3:// addresses, or - for standard input; files may be compressed (.gz, .zst)
     #[arg(required = true, value_name = "FILE")]
-    files: Vec<String>,
+    files: Vec<PathBuf>,
     /// Target namespace; created if it does not exist [default: the first argument, ahead of the files]
     #[arg(long, short)]
     namespace: Option<String>,
@@ -39,70 +40,76 @@ pub(in crate::cli) struct ImportArgs {
     pub(super) embed: Option<String>,
     /// Embedding model, from the server's settings [default: that of the attribute, or local/all-MiniLM-L6-v2]
     #[arg(long, value_name = "NAME", requires = "embed")]
-    model: Option<String>,
-    /// Maximum characters of a chunk
-    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
-    pub(super) chunk_size: u32,
+    pub(super) model: Option<String>,
+    /// Maximum characters of a chunk [default: 1000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
+    pub(super) chunk_size: Option<u32>,
     /// Maximum characters that a chunk repeats of the one before [default: 15 % of its size]
     #[arg(long, value_name = "N")]
     pub(super) chunk_overlap: Option<u32>,
-    /// Delete the chunks of files that are no longer in the imported folders
+    /// Delete the chunks of files that are gone from the imported folders and patterns
     #[arg(long)]
     pub(super) prune: bool,
+    /// The current folder replaces the one in which these chunks were imported before
+    #[arg(long)]
+    pub(super) moved: bool,
+    /// Read texts through links that lead out of their folder; tables are always read
+    #[arg(long)]
+    pub(super) follow_links: bool,
     /// ndjson, json, csv, tsv, parquet, arrow, npy, fvecs, or text for chunks [default: from the file extension]
     #[arg(long)]
     pub(super) format: Option<String>,
     /// Column or field that holds the ids [default: id]
     #[arg(long, value_name = "NAME")]
-    id: Option<String>,
+    pub(super) id: Option<String>,
     /// Column or field that holds the vectors [default: vector]
     #[arg(long, value_name = "NAME")]
-    vector: Option<String>,
+    pub(super) vector: Option<String>,
     /// Rename a column or field; may be repeated
     #[arg(long, value_name = "OLD=NEW")]
-    map: Vec<String>,
+    pub(super) map: Vec<String>,
     /// Leave out a column or field; may be repeated
     #[arg(long, value_name = "NAME")]
-    exclude: Vec<String>,
+    pub(super) exclude: Vec<String>,
     /// List that holds the rows inside a JSON document, such as data.products
     #[arg(long, value_name = "KEYS")]
-    path: Option<String>,
+    pub(super) path: Option<String>,
     /// Number the rows from 1, through all files, if there is no id column
-    #[arg(long)]
+    #[arg(long, conflicts_with = "id")]
     pub(super) number_rows: bool,
     /// Keep the objects of JSON documents instead of flattening them to names such as address.city
     #[arg(long)]
-    nested: bool,
+    pub(super) nested: bool,
     /// Let documents without an expiry of their own expire after this many seconds
     #[arg(long, value_name = "SECONDS")]
-    ttl_seconds: Option<u64>,
+    pub(super) ttl_seconds: Option<u64>,
     /// Attribute types and options, as in a write: inline JSON or the path of a JSON file
     #[arg(long, value_name = "JSON")]
-    schema: Option<String>,
+    pub(super) schema: Option<String>,
     /// cosine_distance, euclidean_squared or dot_product, for the first vectors of a namespace
     #[arg(long, value_name = "NAME")]
-    distance_metric: Option<String>,
-    /// Text encoding, such as shift_jis [default: detected]
+    pub(super) distance_metric: Option<String>,
+    /// Text encoding, such as shift_jis; among several files, those in UTF-8 stay so [default: detected]
     #[arg(long, value_name = "NAME")]
     pub(super) encoding: Option<String>,
     /// Decimal separator: . or , [default: detected]
     #[arg(long, value_name = "SIGN")]
-    decimal: Option<String>,
+    pub(super) decimal: Option<String>,
     /// Order of dates such as 3/4/2024: dmy or mdy
     #[arg(long, value_name = "ORDER")]
-    dates: Option<String>,
+    pub(super) dates: Option<String>,
     /// The first row of a table is data; its columns are column_1, column_2 and so on
     #[arg(long)]
-    no_header: bool,
+    pub(super) no_header: bool,
     /// Quotes in a table: double, backslash or none [default: detected]
     #[arg(long, value_name = "STYLE")]
-    quoting: Option<String>,
+    pub(super) quoting: Option<String>,
     /// Type of a table's column, such as zip=string, price=float_comma or sold=dmy; may be repeated
     #[arg(long, value_name = "NAME=TYPE")]
-    column: Vec<String>,
+    pub(super) column: Vec<String>,
     /// Column that holds JSON, which is stored as objects and lists; may be repeated
     #[arg(long, value_name = "NAME")]
-    json_column: Vec<String>,
+    pub(super) json_column: Vec<String>,
     /// Action on a text too long for an existing, filterable attribute: refuse or unfilter [default: refuse]
     #[arg(long, value_name = "ACTION")]
     pub(super) long_text: Option<String>,
@@ -122,14 +129,13 @@ pub(in crate::cli) struct ImportArgs {
 
 impl ImportArgs {
     /// Errors: `InvalidRequest` without `--namespace` if the first argument may be meant as a file.
-    pub(super) fn namespace_and_files(&self) -> Result<(NamespaceName, &[String])> {
-        let may_be_file = |word: &str| {
-            word == "-" || format_of_path(Path::new(word)).is_some() || Path::new(word).exists()
-        };
+    pub(super) fn namespace_and_files(&self) -> Result<(NamespaceName, &[PathBuf])> {
+        let may_be_file =
+            |word: &Path| word == Path::new("-") || format_of_path(word).is_some() || word.exists();
         match (&self.namespace, self.files.as_slice()) {
             (Some(name), files) => Ok((NamespaceName::parse(name)?, files)),
             (None, [name, files @ ..]) if !files.is_empty() && !may_be_file(name) => {
-                Ok((NamespaceName::parse(name)?, files))
+                Ok((NamespaceName::parse(&name.to_string_lossy())?, files))
             }
             (None, _) => Err(Error::invalid(
                 "expected a namespace and files: pass --namespace NAME, or a first argument that names no file",
@@ -170,11 +176,19 @@ impl ImportArgs {
                 .entry(name)
                 .or_insert_with(|| defaults.clone())
             {
-                Value::Object(options) => drop(
-                    options
+                Value::Object(options) => {
+                    let embed = options
                         .entry("embed")
-                        .or_insert_with(|| defaults["embed"].clone()),
-                ),
+                        .or_insert_with(|| defaults["embed"].clone());
+                    let declared_model = embed.as_str().or(embed["model"].as_str());
+                    if declared_model.is_none_or(|declared| {
+                        self.model.as_ref().is_some_and(|model| model != declared)
+                    }) {
+                        return Err(Error::invalid(format!(
+                            "the schema gives `{name}` the option `embed`: {embed}, which contradicts --embed or --model: change one of them"
+                        )));
+                    }
+                }
                 kind => *kind = json!({"type": kind, "embed": defaults["embed"]}),
             }
         }
@@ -189,9 +203,30 @@ impl ImportArgs {
         Ok((schema.get(OPTIONAL_VECTORS_KEY) == Some(&Value::Bool(true))).then(body))
     }
 
-    /// The parameters for one file. Errors: `InvalidRequest` or `Unavailable` for its schema file.
-    pub(super) fn parameters(&self, input: &Input) -> Result<Vec<(&'static str, String)>> {
-        let (schema, nesting) = match self.declarations(Some(input))? {
+    /// The columns that a file must have. Among several, each may have its own, so only the first is asked for the texts and vectors.
+    pub(super) fn required_columns(
+        &self,
+        position: usize,
+        n_files: usize,
+        has_texts: bool,
+    ) -> Vec<String> {
+        let mut columns = Vec::new();
+        if position == 0 {
+            columns.extend(self.embed.clone().filter(|_| !has_texts));
+            columns.extend(self.vector.clone());
+        }
+        if n_files == 1 {
+            let renamed = self.map.iter().filter_map(|text| text.split_once('='));
+            let typed = self.column.iter().filter_map(|text| text.rsplit_once('='));
+            columns.extend(renamed.chain(typed).map(|(column, _)| column.to_owned()));
+            columns.extend(self.json_column.iter().cloned());
+        }
+        columns
+    }
+
+    /// The parameters for one file, or for none. Errors: `InvalidRequest` or `Unavailable` for its schema file.
+    pub(super) fn parameters(&self, input: Option<&Input>) -> Result<Vec<(&'static str, String)>> {
+        let (schema, nesting) = match self.declarations(input)? {
             Some(mut schema) => {
                 schema.remove(OPTIONAL_VECTORS_KEY);
                 let nesting = schema.remove(NESTING_KEY).unwrap_or_default();
@@ -202,7 +237,7 @@ impl ImportArgs {
         };
         let flag = |is_flag_given: bool| is_flag_given.then(|| "true".to_owned());
         let single_values = [
-            ("format", Some(input.format.clone())),
+            ("format", input.map(|input| input.format.clone())),
             ("on_error", Some(self.on_error.clone())),
             ("id", self.id.clone()),
             ("vector", self.vector.clone()),
@@ -255,7 +290,12 @@ impl ImportArgs {
             (Some(text), _) if text.trim_start().starts_with('{') => None,
             (Some(path), _) => Some(PathBuf::from(path)),
             (None, path) => path
-                .map(|path| PathBuf::from(format!("{}{SCHEMA_SUFFIX}", path.display())))
+                .map(|path| {
+                    PathBuf::from(OsString::from_iter([
+                        path.as_os_str(),
+                        SCHEMA_SUFFIX.as_ref(),
+                    ]))
+                })
                 .filter(|path| path.is_file()),
         };
         path.map(|path| self.read_schema(&path)).transpose()
@@ -269,11 +309,11 @@ impl ImportArgs {
                     .with_source(error)
             })?;
         // The flag overrides the metric of an export.
-        for options in schema
-            .values_mut()
-            .filter(|options| options["ann"].is_object() && self.distance_metric.is_some())
-        {
-            options["ann"] = true.into();
+        if self.distance_metric.is_some() {
+            let indexes = schema
+                .values_mut()
+                .filter_map(|options| options.get_mut("ann")?.as_object_mut());
+            indexes.for_each(|ann| drop(ann.remove("distance_metric")));
         }
         Ok(schema)
     }

@@ -7,6 +7,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::error::{Error, Result};
 
+const DEFAULT_CHUNK_SIZE: u32 = 1_000;
+
 /// The limits of a chunk, in characters.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ChunkSizes {
@@ -35,7 +37,8 @@ pub(super) struct ChunkedFile {
 
 impl ChunkSizes {
     /// Errors: `InvalidRequest` unless the overlap is at most half of a chunk.
-    pub(super) fn new(max: u32, overlap: Option<u32>) -> Result<Self> {
+    pub(super) fn new(max: Option<u32>, overlap: Option<u32>) -> Result<Self> {
+        let max = max.unwrap_or(DEFAULT_CHUNK_SIZE);
         let overlap = overlap.unwrap_or(max * 15 / 100);
         if overlap > max / 2 {
             return Err(Error::invalid(format!(

@@ -1,20 +1,18 @@
 //! The files of an import: finding them, and their formats.
 
-use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use elacsym_api::import::format_of_path;
 
-use super::listing::{Selection, is_description, is_hidden, natural_key, select};
-use super::location::{Location, STDIN, public_address, unreadable_error};
+use super::listing::{Selection, is_description, natural_key, select};
+use super::location::{Location, STDIN, public_address};
+use super::path_text::{from_text, to_text};
+use super::walk::{OutwardLinks, Scope, enumerate};
 use crate::config::load::environment;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::store::open::{StoreOptions, open};
 use crate::store::{Provider, cloud};
-
-/// Skipped files that a message names.
-const SKIPPED_NAMES_MAX: usize = 5;
 
 /// An input file.
 pub(super) struct Input {
@@ -33,11 +31,22 @@ type Match = (Location, String, String);
 /// Finds the files of an argument. `format` overrides their names.
 ///
 /// Errors: `NotFound`; `InvalidRequest` if a format is unknown; `Unavailable` if a folder cannot be listed.
-pub(super) async fn find(argument: &str, format: Option<&str>) -> Result<Vec<Input>> {
+pub(super) async fn find(
+    path: &Path,
+    format: Option<&str>,
+    follows_links: bool,
+) -> Result<Vec<Input>> {
+    // The files of a data set are often links into a cache.
+    let links = if follows_links {
+        OutwardLinks::Follow
+    } else {
+        OutwardLinks::FollowAndTell
+    };
+    let argument = &*path.to_string_lossy();
     let files = match url::Url::parse(argument) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => vec![web_file(url)?],
         Ok(_) if Provider::from_url(argument).is_some() => objects(argument).await?,
-        _ => local_files(argument)?,
+        _ => local_files(path, links)?,
     };
     if files.is_empty() {
         return Err(Error::new(
@@ -70,77 +79,41 @@ fn with_format((location, label, found_path): Match, format: Option<&str>) -> Re
     })
 }
 
-fn local_files(argument: &str) -> Result<Vec<Match>> {
+fn local_files(argument: &Path, links: OutwardLinks) -> Result<Vec<Match>> {
     let local_file = |path: PathBuf, found_path: String| {
         let label = path.display().to_string();
         (Location::File(path), label, found_path)
     };
-    let path = Path::new(argument);
-    if argument == "-" {
+    if argument == Path::new("-") {
         return Ok(vec![(
             Location::File(STDIN.into()),
             "standard input".to_owned(),
             String::new(),
         )]);
     }
-    if path.is_dir() {
-        let data = data_of(argument, list_folder(path)?)?.into_iter();
+    // A shell may have expanded a pattern, so the folders of a named file count too.
+    let Some(scope) = Scope::of(argument) else {
+        let file = argument
+            .exists()
+            .then(|| local_file(argument.to_owned(), to_text(argument)));
+        return Ok(Vec::from_iter(file));
+    };
+    let walk = scope.walk(links)?;
+    walk.tell();
+    if !scope.is_pattern {
+        let names = walk.files.iter().map(|path| to_text(path)).collect();
+        let data = data_of(&argument.to_string_lossy(), names)?.into_iter();
         return Ok(data
-            .map(|found_path| local_file(path.join(&found_path), found_path))
+            .map(|name| local_file(argument.join(from_text(&name)), name))
             .collect());
     }
-    // A shell may have expanded a pattern, so the folders of a named file count too.
-    let mut paths = match path.exists() {
-        true => vec![path.to_owned()],
-        false => {
-            let is_data = |path: &PathBuf| {
-                path.is_file()
-                    && !is_description(&path.file_name().unwrap_or_default().to_string_lossy())
-            };
-            glob::glob(argument)
-                .into_iter()
-                .flatten()
-                .flatten()
-                .filter(is_data)
-                .collect()
-        }
-    };
-    paths.sort_by_cached_key(|path| natural_key(&path.to_string_lossy()));
-    let with_folders = |path: PathBuf| {
-        let found_path = path
-            .to_string_lossy()
-            .replace(std::path::MAIN_SEPARATOR, "/");
-        local_file(path, found_path)
-    };
-    Ok(paths.into_iter().map(with_folders).collect())
-}
-
-/// The paths of all files below a folder. A hidden folder is listed in place of its files. Links lead to no folder twice, and to
-/// none above.
-pub(super) fn list_folder(root: &Path) -> Result<Vec<String>> {
-    let real_root = (root.canonicalize()).map_err(|error| unreadable_error(root, error))?;
-    let mut seen: BTreeSet<PathBuf> = real_root.ancestors().skip(1).map(Path::to_owned).collect();
-    let (mut paths, mut pending) = (Vec::new(), VecDeque::from([String::new()]));
-    while let Some(prefix) = pending.pop_front() {
-        let folder = root.join(&prefix);
-        let unreadable = |error| unreadable_error(&folder, error);
-        if !seen.insert(folder.canonicalize().map_err(unreadable)?) {
-            continue;
-        }
-        for entry in folder.read_dir().map_err(unreadable)? {
-            let entry = entry.map_err(unreadable)?;
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if !entry.path().is_dir() || is_hidden(&name) {
-                paths.push(format!("{prefix}{name}"));
-            } else if entry.path().is_symlink() {
-                // Last, so that a partition is found under its own name.
-                pending.push_back(format!("{prefix}{name}/"));
-            } else {
-                pending.push_front(format!("{prefix}{name}/"));
-            }
-        }
-    }
-    Ok(paths)
+    let paths = walk.files.iter().map(|path| scope.folder.join(path));
+    let mut files: Vec<Match> = paths
+        .filter(|path| !is_description(&path.file_name().unwrap_or_default().to_string_lossy()))
+        .map(|path| local_file(path.clone(), to_text(&path)))
+        .collect();
+    files.sort_by_cached_key(|(.., found_path)| natural_key(found_path));
+    Ok(files)
 }
 
 /// Selects the data of a folder, and tells what it leaves out. Errors: `InvalidRequest` for a table with a log of its own.
@@ -153,7 +126,7 @@ fn data_of(folder: &str, paths: Vec<String>) -> Result<Vec<String>> {
     }
     let Selection { data, skipped } = select(paths);
     if !skipped.is_empty() {
-        let names = skipped[..skipped.len().min(SKIPPED_NAMES_MAX)].join(", ");
+        let names = enumerate(skipped.iter());
         eprintln!(
             "elacsym: left out {} files of {folder}, which can be imported by name: {names}",
             skipped.len()

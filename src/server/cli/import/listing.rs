@@ -30,7 +30,7 @@ pub(super) struct Selection {
 }
 
 /// Whether a file or a folder holds a program's own records, by its name.
-pub(super) fn is_hidden(name: &str) -> bool {
+fn is_hidden(name: &str) -> bool {
     name.starts_with('.')
         || (name.starts_with('_')
             && !name.contains('=')

@@ -1,18 +1,23 @@
 //! `elacsym import`: loads files into a namespace, as one load.
 //!
-//! Owns: the files, their order, retries and resuming. Must not know: what is in a table. Read `import_all` first, and `texts.rs` for
-//! the files that are cut into chunks.
+//! Owns: the files, their order, retries and resuming. Must not know: what is in a table. Read `import_all` first, `walk.rs` for
+//! folders and patterns, and `texts.rs` for the files that are cut into chunks.
 
 mod arguments;
 mod attempt;
 mod chunks;
+mod flags;
 mod input;
 mod listing;
 mod location;
+mod path_text;
 mod report;
+mod sources;
 mod text_files;
 mod texts;
 mod transfer;
+mod walk;
+mod writer;
 
 use backon::BackoffBuilder;
 use elacsym_api::import::{Findings, ImportOptions, Survey};
@@ -42,22 +47,13 @@ const ROW_COUNTS: [&str; 4] = [
 /// Imports files in order. Errors: stops at the first file that fails; earlier files stay imported.
 pub(super) fn import(args: &ImportArgs) -> Result<()> {
     let (name, files) = args.namespace_and_files()?;
+    flags::check_format(args)?;
     with_client(&args.target, async |client| {
         let (mut inputs, mut text_files) = (Vec::new(), TextFiles::default());
         for file in files {
             if !text_files.add(file, args)? {
-                inputs.extend(input::find(file, args.format.as_deref()).await?);
+                inputs.extend(input::find(file, args.format.as_deref(), args.follow_links).await?);
             }
-        }
-        let schema = match client.call_namespace(&name, NamespaceCall::Schema).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            // A key may be allowed to write and not to read.
-            schema => Some(schema.unwrap_or_default()),
-        };
-        let mut args = args.clone();
-        args.declare_embedding(schema.as_ref().unwrap_or(&Value::Null));
-        if text_files.is_requested() {
-            texts::import(client, &name, &text_files, schema.as_ref(), &args).await?;
         }
         // A shell expands `data/*` to the descriptions too.
         let describes = |input: &Input| {
@@ -66,20 +62,24 @@ pub(super) fn import(args: &ImportArgs) -> Result<()> {
         if !inputs.iter().all(describes) {
             inputs.retain(|input| !describes(input));
         }
-        match inputs.is_empty() {
-            true => Ok(()),
-            false => {
-                import_all(
-                    client,
-                    &name,
-                    &inputs,
-                    &args,
-                    schema.is_none() && !text_files.is_requested(),
-                )
-                .await
-            }
+        let has_texts = text_files.is_requested();
+        flags::check_effects(args, &inputs, has_texts)?;
+        let schema = match client.call_namespace(&name, NamespaceCall::Schema).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            // A key may be allowed to write and not to read.
+            schema => Some(schema.unwrap_or_default()),
+        };
+        let mut args = args.clone();
+        let stored_schema = schema.as_ref().unwrap_or(&Value::Null);
+        args.declare_embedding(stored_schema);
+        flags::check_column_types(&args, stored_schema)?;
+        if has_texts {
+            texts::import(client, &name, &text_files, stored_schema, &args).await?;
         }
+        let is_new_namespace = schema.is_none() && !has_texts;
+        import_all(client, &name, &inputs, &args, is_new_namespace, has_texts).await
     })
+    .map_err(flags::in_error)
 }
 
 async fn import_all(
@@ -88,6 +88,7 @@ async fn import_all(
     inputs: &[Input],
     args: &ImportArgs,
     is_new_namespace: bool,
+    has_texts: bool,
 ) -> Result<()> {
     let all_findings = tokio::task::block_in_place(|| survey(inputs, args))?;
     let partitions = partition_values(&Vec::from_iter(
@@ -101,10 +102,18 @@ async fn import_all(
         creation.await?;
     }
     let (mut n_rows, mut n_written) = (0, 0);
-    for ((input, findings), partition) in inputs.iter().zip(all_findings).zip(partitions) {
+    let files = inputs.iter().zip(all_findings).zip(partitions);
+    for (position, ((input, (findings, own_encoding)), partition)) in files.enumerate() {
         // Where a column is named twice, the user's parameter comes later and wins.
         let mut parameters = findings.parameters;
-        parameters.extend(args.parameters(input)?);
+        parameters.extend(args.parameters(Some(input))?);
+        parameters.extend(own_encoding.map(|encoding| ("encoding", encoding.to_owned())));
+        let required_columns = args.required_columns(position, inputs.len(), has_texts);
+        parameters.extend(
+            required_columns
+                .into_iter()
+                .map(|column| ("require", column)),
+        );
         parameters.extend(
             partition
                 .into_iter()
@@ -122,6 +131,9 @@ async fn import_all(
             import_file(client, name, input, &parameters.into_iter().collect(), args).await?;
         if let Some(notes) = response["notes"].as_array_mut() {
             notes.extend(findings.notes.into_iter().map(Value::from));
+            notes.extend(
+                own_encoding.map(|encoding| format!("the text was read as {encoding}").into()),
+            );
         }
         report::print(&input.label, name, &response, (args, is_resumed));
         n_rows += ROW_COUNTS
@@ -140,27 +152,38 @@ async fn import_all(
     Ok(())
 }
 
-/// Reads the tables whole, before anything is written. Blocks.
-fn survey(inputs: &[Input], args: &ImportArgs) -> Result<Vec<Findings>> {
-    let mut survey = Survey::default();
+/// Reads the tables whole, before anything is written. A file among several may have an encoding of its own. Blocks.
+fn survey(inputs: &[Input], args: &ImportArgs) -> Result<Vec<(Findings, Option<&'static str>)>> {
+    let (mut survey, mut own_encodings) = (Survey::default(), Vec::new());
     for input in inputs {
         if !input.location.can_be_read_twice() {
             survey.skip();
+            own_encodings.push(None);
             continue;
         }
-        let options = ImportOptions::parse(&args.parameters(input)?.into_iter().collect());
-        let outcome = options.and_then(|options| {
-            survey.add(&options, input.compression, || {
-                input.location.open_blocking()
-            })
+        let open = || input.location.open_blocking();
+        let options = ImportOptions::parse(&args.parameters(Some(input))?.into_iter().collect());
+        let outcome = options.and_then(|mut options| {
+            let mut own_encoding = None;
+            if inputs.len() > 1 {
+                own_encoding = Survey::own_encoding(&options, input.compression, open)?;
+            }
+            if let Some(encoding) = own_encoding {
+                options = options.encoding(encoding);
+            }
+            own_encodings.push(own_encoding);
+            survey.add(&options, input.compression, open)
         });
         let label = format!("`{}`", input.label);
-        outcome.map_err(|error| match error.message().starts_with(&label) {
-            true => error,
-            false => error.within(&label),
+        outcome.map_err(|error| {
+            if error.message().starts_with(&label) {
+                error
+            } else {
+                error.within(&label)
+            }
         })?;
     }
-    Ok(survey.finish())
+    Ok(survey.finish().into_iter().zip(own_encodings).collect())
 }
 
 /// Sends one file. Returns the response, and whether it resumed an earlier run.

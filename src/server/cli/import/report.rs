@@ -5,6 +5,7 @@ use std::io::Write;
 use serde_json::Value;
 
 use super::arguments::ImportArgs;
+use super::flags;
 use crate::types::NamespaceName;
 
 /// Prints a response. `is_resumed` says whether the file had the key of an earlier run.
@@ -38,7 +39,7 @@ pub(super) fn print(
         eprintln!("  the file is empty");
     }
     for note in items("notes") {
-        eprintln!("  {}", note.as_str().unwrap_or_default());
+        eprintln!("  {}", flags::in_message(note.as_str().unwrap_or_default()));
     }
     let n_replaced = response["rows_replaced"].as_u64().unwrap_or_default();
     if n_replaced > 0 {
@@ -58,7 +59,7 @@ pub(super) fn print(
         eprintln!(
             "  line {}: {}",
             error["line"],
-            error["error"].as_str().unwrap_or_default()
+            flags::in_message(error["error"].as_str().unwrap_or_default())
         );
     }
 }
