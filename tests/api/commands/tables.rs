@@ -101,6 +101,15 @@ fn single_column_keeps_its_header_and_its_commas() {
             "earlier lines were skipped",
         );
     }
+    for title in ["```csv", "#parts", "Parts:", "Parts of spring"] {
+        let rows = json!([{"id": 1, "name": "Bolt", "city": "Oslo"}]);
+        expect_rows(
+            "a.csv --number-rows",
+            &format!("{title} / name,city / Bolt,Oslo"),
+            rows,
+            "earlier lines",
+        );
+    }
     let rows = json!([{"id": 1, "name": "Bolt", "size": 8}]);
     expect_rows(
         "a.csv --number-rows",

@@ -21,7 +21,8 @@ pub(super) fn is_single_column(rows: &[Row], id_name: &str) -> bool {
         return false;
     };
     let name = first.cell(0).trim();
-    let is_title = second.line > first.line + 1 || name.starts_with('#') || name.ends_with(':');
+    let is_title =
+        second.line > first.line + 1 || name.starts_with(['#', '`']) || name.ends_with(':');
     // A program that quotes cells would have quoted these commas too.
     if first.record.len() > 1 || is_title || split_rows().any(|row| row.starts_with_quote) {
         return false;
