@@ -11,11 +11,13 @@ use super::mask::RowMask;
 use super::members::Members;
 use super::pattern::Pattern;
 use super::tokens::TokenTest;
+use crate::error::cancellation::checkpoint;
 use crate::rows::{self, ScalarColumn};
 use crate::types::Value;
 
 /// Finds the rows a filter matches. A column missing from the batch is read as all null.
 pub fn eval(filter: &BoundFilter, batch: &RecordBatch) -> RowMask {
+    checkpoint();
     let len = batch.num_rows();
     match filter {
         BoundFilter::Constant(true) => RowMask::all(len),

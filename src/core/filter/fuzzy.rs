@@ -1,5 +1,9 @@
 //! Fuzzy substring matching by edit distance.
 
+use crate::error::cancellation::checkpoint;
+
+/// Characters of a text between two checks for cancellation.
+const CHECKED_CHARS: usize = 4_096;
 /// Maximum query length in bytes, and therefore in characters.
 const QUERY_BYTES_MAX: usize = crate::types::limits::PATTERN_BYTES_MAX;
 
@@ -34,7 +38,12 @@ impl FuzzyMatcher {
         for (distance, number) in distances.iter_mut().zip(0..).take(n_query + 1) {
             *distance = number;
         }
+        let mut n_chars = 0;
         let mut match_ends_at = |character: char| {
+            n_chars += 1;
+            if n_chars % CHECKED_CHARS == 0 {
+                checkpoint();
+            }
             let (mut diagonal, mut previous) = (0, 0);
             for (query_char, distance) in self.query.iter().zip(&mut distances[1..]) {
                 let substitution = diagonal + u16::from(*query_char != character);

@@ -6,6 +6,7 @@ use regex::{Regex, RegexBuilder};
 
 use super::fuzzy::FuzzyMatcher;
 use super::glob;
+use crate::error::cancellation::checkpoint;
 use crate::text::Analyzer;
 use crate::types::filter::TermRange;
 use crate::types::{Analysis, limits};
@@ -93,6 +94,7 @@ impl Pattern {
 
     /// Whether `text` matches.
     pub fn matches(&self, text: &str) -> bool {
+        checkpoint();
         match &self.test {
             Test::Regex(regex) => regex.is_match(text),
             Test::Fuzzy(matcher) => matcher.matches(text),

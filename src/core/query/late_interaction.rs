@@ -9,6 +9,7 @@ use arrow_array::{Array, RecordBatch};
 use super::bind::bind_metric;
 use super::reply::{Dist, Row};
 use super::request::{Query, RankBy};
+use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::rows::{self, raw};
 use crate::types::filter::Filter;
@@ -72,6 +73,17 @@ impl LateInteraction {
         }))
     }
 
+    /// The attribute with the lists.
+    pub fn attribute(&self) -> AttrId {
+        self.attribute
+    }
+
+    /// The distances that scoring computes for lists of so many bytes.
+    pub fn n_distances(&self, list_bytes: f64) -> f64 {
+        let n_stored_vectors = list_bytes / (self.dims * size_of::<f32>()) as f64;
+        n_stored_vectors * (self.numbers.len() / self.dims) as f64
+    }
+
     /// The query for the candidates of `query`; `None` if all matching rows are scored.
     pub fn first_pass(&self, query: &Query) -> Option<Query> {
         let rank_by = RankBy::Vector {
@@ -105,6 +117,7 @@ impl LateInteraction {
             distances.resize(numbers.len() / self.dims, 0.0);
             let numbers = &numbers[..distances.len() * self.dims];
             let nearest = |query: &PreparedQuery| {
+                checkpoint();
                 query.distances(numbers, &mut distances);
                 let pairs = distances.iter().zip(numbers.chunks_exact(self.dims));
                 pairs

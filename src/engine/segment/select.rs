@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::ids;
 use super::reader::SegmentReader;
 use crate::boxed;
+use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, RowMask};
 use crate::index::{self, Pages, Selection, Sources, Work};
@@ -16,6 +17,14 @@ use crate::store::cache::Purpose;
 
 /// Larger filters are not cached: computing the key would be too expensive.
 const CACHED_FILTER_PARTS_MAX: usize = 256;
+
+fn has_pattern(filter: &BoundFilter) -> bool {
+    match filter {
+        BoundFilter::And(children) | BoundFilter::Or(children) => children.iter().any(has_pattern),
+        BoundFilter::Not(child) => has_pattern(child),
+        leaf => matches!(leaf, BoundFilter::Matches { .. }),
+    }
+}
 
 /// The result of evaluating a filter on a segment's indexes.
 #[derive(Debug)]
@@ -129,12 +138,19 @@ impl SegmentReader {
             .await?;
         leaf_results.extend(self.evaluate_token_leaves(&footer, filter).await?);
         let n_bytes = filter.weight();
+        // A pattern may take a thousand steps for each byte of a dictionary.
+        let base_bytes = if has_pattern(filter) {
+            u64::MAX
+        } else {
+            n_bytes
+        };
         let (filter, segment) = (filter.clone(), Arc::clone(self.segment()));
         let begin = move || {
             let lookup = |attr| footer.indexed(attr);
             let sources = Sources {
                 lookup: &lookup,
                 is_known: &|leaf| {
+                    checkpoint();
                     leaf_results
                         .iter()
                         .any(|(known_leaf, _)| known_leaf == leaf)
@@ -149,7 +165,10 @@ impl SegmentReader {
         let (selection, residual_filter) = self.compute().run_sized(n_bytes, begin).await?;
         let rows = match selection {
             None => RowMask::all(n_rows),
-            Some(selection) => self.run_rounds(selection, purpose).await?,
+            Some(selection) => {
+                self.run_sized_rounds(selection, base_bytes, purpose)
+                    .await?
+            }
         };
         Ok(FilterResult::new(rows, residual_filter))
     }
@@ -157,14 +176,27 @@ impl SegmentReader {
     /// Runs index work to completion, round by round.
     ///
     /// Errors: as `footer` and from the cache; from the work, naming the object. Cancel safe.
-    pub async fn run_rounds<W>(&self, mut work: W, purpose: &Purpose) -> Result<W::Output>
+    pub async fn run_rounds<W>(&self, work: W, purpose: &Purpose) -> Result<W::Output>
+    where
+        W: Work + Send + 'static,
+        W::Output: Send + 'static,
+    {
+        // The first round only requests ranges.
+        self.run_sized_rounds(work, 0, purpose).await
+    }
+
+    /// Like `run_rounds`, for work whose every round costs as much as a scan of `n_bytes`, besides its pages.
+    async fn run_sized_rounds<W>(
+        &self,
+        mut work: W,
+        mut n_bytes: u64,
+        purpose: &Purpose,
+    ) -> Result<W::Output>
     where
         W: Work + Send + 'static,
         W::Output: Send + 'static,
     {
         let mut pages = Pages::new();
-        // The first round only requests ranges.
-        let mut n_bytes = 0;
         loop {
             let round = move || {
                 let output = work.resume(&mut pages)?;
@@ -185,7 +217,7 @@ impl SegmentReader {
                 ));
             }
             let blocks = self.index_blocks(&ranges, purpose).await?;
-            n_bytes += blocks.values().map(|block| block.len() as u64).sum::<u64>();
+            n_bytes = n_bytes.saturating_add(blocks.values().map(|block| block.len() as u64).sum());
             pages.feed(blocks);
         }
     }

@@ -1,23 +1,28 @@
 //! The CPU pool, to which futures offload long computations.
 
+mod queue;
+
 use std::any::Any;
-use std::collections::VecDeque;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use futures::future::try_join_all;
-use parking_lot::{Condvar, Mutex};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::oneshot;
 
+use self::queue::{JobQueue, Worker};
 use super::fairness::CpuShare;
 use super::scheduler;
 use crate::boxed;
+use crate::error::cancellation::Cancellation;
 use crate::error::{Error, Result};
 
 /// Queue capacity per thread: keeps threads busy while bounding memory. Further callers wait asynchronously.
 const QUEUE_JOBS_PER_THREAD: usize = 16;
+
+/// Threads for the tenants that have no job running while others hold all regular threads.
+const SPARE_THREADS: usize = 2;
 
 /// Input size up to which running inline is faster than a round trip to another thread.
 const INLINE_BYTES_MAX: u64 = 64 << 10;
@@ -28,7 +33,6 @@ const BACKGROUND_NICENESS: i32 = 10;
 const MODEL_NICENESS: i32 = 5;
 const MODEL_WRITE_NICENESS: i32 = 15;
 
-type Job = Box<dyn FnOnce() + Send>;
 type ErasedWork = Box<dyn FnOnce() -> ErasedOutput + Send>;
 type ErasedOutput = Box<dyn Any + Send>;
 
@@ -36,28 +40,17 @@ type ErasedOutput = Box<dyn Any + Send>;
 ///
 /// Dropping the pool drains the queue, then joins the threads.
 pub struct ComputePool {
-    state: Arc<PoolState>,
+    queue: Arc<JobQueue>,
     threads: Vec<JoinHandle<()>>,
+    spare_threads: Vec<JoinHandle<()>>,
+    /// The tenant that the jobs without one count as; set if there are spare threads.
+    default_share: Option<CpuShare>,
     /// Whether jobs run on the calling task, without threads.
     is_inline: bool,
     /// A separate pool for background work.
     background_pool: Option<Box<ComputePool>>,
     /// A separate pool for demoted tenants.
     demoted_pool: Option<Box<ComputePool>>,
-}
-
-struct PoolState {
-    queue: Mutex<Queue>,
-    /// Wakes one thread per job, and all threads on close.
-    job_available: Condvar,
-    /// Queue capacity. A permit is released when its job starts.
-    queue_capacity: Arc<Semaphore>,
-}
-
-#[derive(Default)]
-struct Queue {
-    jobs: VecDeque<Job>,
-    is_closed: bool,
 }
 
 impl ComputePool {
@@ -84,8 +77,16 @@ impl ComputePool {
         Ok(self)
     }
 
-    /// Adds as many threads again for demoted tenants, which run only on idle cores. Errors: `Internal` if a thread cannot start.
+    /// Adds as many threads again for demoted tenants, which run only on idle cores. Demotion follows a tenant's past, so this also
+    /// adds spare threads, on which others start at once when its first long jobs hold the pool.
+    ///
+    /// Errors: `Internal` if a thread cannot start.
     pub fn with_fairness(mut self) -> Result<Self> {
+        self.default_share = Some(CpuShare::default());
+        for idx in 0..SPARE_THREADS {
+            let thread = self.spawn(format!("compute-spare-{idx}"), Worker::Spare, || {})?;
+            self.spare_threads.push(thread);
+        }
         self.demoted_pool = Some(Box::new(Self::start(
             self.n_threads(),
             "demoted",
@@ -108,51 +109,44 @@ impl ComputePool {
 
     /// Starts threads, each of which runs `on_start` first.
     fn start(n_threads: usize, name: &str, on_start: fn()) -> Result<Self> {
-        let state = Arc::new(PoolState {
-            queue: Mutex::default(),
-            job_available: Condvar::new(),
-            queue_capacity: Arc::new(Semaphore::new(
-                n_threads.saturating_mul(QUEUE_JOBS_PER_THREAD),
-            )),
-        });
         // Built first so that, if a thread fails to start, dropping the pool stops the others.
-        let mut pool = Self {
-            state,
-            threads: Vec::new(),
-            is_inline: false,
-            background_pool: None,
-            demoted_pool: None,
-        };
+        let mut pool = Self::without_threads(n_threads.saturating_mul(QUEUE_JOBS_PER_THREAD));
         for idx in 0..n_threads {
-            let state = Arc::clone(&pool.state);
-            let thread = std::thread::Builder::new()
-                .name(format!("{name}-{idx}"))
-                .spawn(move || {
-                    on_start();
-                    state.work();
-                })
-                .map_err(|error| {
-                    Error::internal(format!("cannot start compute thread {idx} of {n_threads}"))
-                        .with_source(error)
-                })?;
+            let thread = pool.spawn(format!("{name}-{idx}"), Worker::Regular, on_start)?;
             pool.threads.push(thread);
         }
         Ok(pool)
     }
 
-    /// Creates a pool that runs each job on the calling task after one yield. For deterministic simulation.
-    pub fn inline() -> Self {
+    fn without_threads(queue_capacity: usize) -> Self {
         Self {
-            state: Arc::new(PoolState {
-                queue: Mutex::default(),
-                job_available: Condvar::new(),
-                queue_capacity: Arc::new(Semaphore::new(QUEUE_JOBS_PER_THREAD)),
-            }),
+            queue: Arc::new(JobQueue::new(queue_capacity)),
             threads: Vec::new(),
-            is_inline: true,
+            spare_threads: Vec::new(),
+            default_share: None,
+            is_inline: false,
             background_pool: None,
             demoted_pool: None,
         }
+    }
+
+    fn spawn(&self, name: String, worker: Worker, on_start: fn()) -> Result<JoinHandle<()>> {
+        let queue = Arc::clone(&self.queue);
+        let thread = std::thread::Builder::new().name(name.clone());
+        let thread = thread.spawn(move || {
+            on_start();
+            queue.work(worker);
+        });
+        thread.map_err(|error| {
+            Error::internal(format!("cannot start the thread `{name}`")).with_source(error)
+        })
+    }
+
+    /// Creates a pool that runs each job on the calling task after one yield. For deterministic simulation.
+    pub fn inline() -> Self {
+        let mut pool = Self::without_threads(QUEUE_JOBS_PER_THREAD);
+        pool.is_inline = true;
+        pool
     }
 
     /// The number of threads, and so the useful degree of parallelism.
@@ -163,7 +157,7 @@ impl ComputePool {
     /// Runs `work` on a pool thread and returns its result.
     ///
     /// Errors: `Internal` if `work` panics; the thread survives. Cancel safe: queued work is skipped; running work
-    /// completes and its result is dropped.
+    /// ends at its next [`checkpoint`](crate::error::cancellation::checkpoint), or completes and its result is dropped.
     pub async fn run<T, F>(&self, work: F) -> Result<T>
     where
         T: Send + 'static,
@@ -184,17 +178,16 @@ impl ComputePool {
         }
         let share = CpuShare::current();
         let pool = self.demoted_pool(share.as_ref()).unwrap_or(self);
-        let queue_capacity = Arc::clone(&pool.state.queue_capacity);
-        let queue_permit = queue_capacity
-            .acquire_owned()
-            .await
-            .map_err(|_| Error::internal("the compute pool is closed"))?;
+        let tenant =
+            (pool.default_share.as_ref()).map(|default| share.as_ref().unwrap_or(default).clone());
+        let place = pool.queue.reserve(tenant.as_ref()).await?;
         let (sender, receiver) = oneshot::channel();
-        pool.state.push(queue_permit, move || {
+        let cancellation = Cancellation::default();
+        let _cancel_guard = cancellation.guard();
+        pool.queue.push(place, tenant, move || {
             if !sender.is_closed() {
                 let cpu_start = share.map(|share| (share, scheduler::thread_cpu_us()));
-                let outcome =
-                    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic));
+                let outcome = cancellation.run(work).map_err(|panic| panic_error(&*panic));
                 if let Some((share, start_us)) = cpu_start {
                     share.charge(scheduler::thread_cpu_us().saturating_sub(start_us));
                 }
@@ -257,9 +250,8 @@ impl ComputePool {
 
 impl Drop for ComputePool {
     fn drop(&mut self) {
-        self.state.queue.lock().is_closed = true;
-        self.state.job_available.notify_all();
-        for thread in self.threads.drain(..) {
+        self.queue.close();
+        for thread in self.threads.drain(..).chain(self.spare_threads.drain(..)) {
             // A job may drop the last handle, and a thread cannot join itself.
             if thread.thread().id() != std::thread::current().id() {
                 // Cannot fail: panics in jobs are caught.
@@ -274,37 +266,6 @@ impl fmt::Debug for ComputePool {
         f.debug_struct("ComputePool")
             .field("n_threads", &self.threads.len())
             .finish_non_exhaustive()
-    }
-}
-
-impl PoolState {
-    fn push(&self, queue_permit: OwnedSemaphorePermit, job: impl FnOnce() + Send + 'static) {
-        let job = Box::new(move || {
-            drop(queue_permit);
-            job();
-        });
-        self.queue.lock().jobs.push_back(job);
-        self.job_available.notify_one();
-    }
-
-    fn work(&self) {
-        while let Some(job) = self.next_job() {
-            job();
-        }
-    }
-
-    /// Waits for a job; `None` once the pool is closed and the queue is empty.
-    fn next_job(&self) -> Option<Job> {
-        let mut queue = self.queue.lock();
-        loop {
-            if let Some(job) = queue.jobs.pop_front() {
-                return Some(job);
-            }
-            if queue.is_closed {
-                return None;
-            }
-            self.job_available.wait(&mut queue);
-        }
     }
 }
 
@@ -343,6 +304,7 @@ mod tests {
 
     use super::*;
     use crate::error::ErrorKind;
+    use crate::error::cancellation::checkpoint;
 
     fn pool(n_threads: usize) -> ComputePool {
         ComputePool::new(n_threads).expect("threads start")
@@ -481,11 +443,37 @@ mod tests {
         for future in &mut queued_jobs {
             assert!(futures::poll!(future.as_mut()).is_pending());
         }
-        let n_queued = pool.state.queue.lock().jobs.len();
+        let n_queued = pool.queue.n_waiting_jobs();
         assert!(n_queued <= QUEUE_JOBS_PER_THREAD, "{n_queued} jobs queued");
         release.send(()).expect("the blocker listens");
         let results = try_join_all(queued_jobs).await.expect("no panic");
         assert_eq!(results.len(), 3 * QUEUE_JOBS_PER_THREAD);
+    }
+
+    #[tokio::test]
+    async fn running_job_ends_at_a_checkpoint_once_its_caller_is_gone() {
+        let pool = pool(1);
+        let (begin, begun) = mpsc::channel();
+        let mut endless_job = Box::pin(pool.run(move || {
+            let _ = begin.send(());
+            std::iter::repeat_with(checkpoint).any(|()| false)
+        }));
+        assert!(futures::poll!(endless_job.as_mut()).is_pending());
+        begun.recv().expect("the job begins");
+        drop(endless_job);
+        assert_eq!(pool.run(|| 7).await.expect("no panic"), 7);
+    }
+
+    #[tokio::test]
+    async fn tenant_that_fills_all_threads_and_the_queue_does_not_delay_another() {
+        let pool = pool(2).with_fairness().expect("threads start");
+        let endless_job = || std::iter::repeat_with(checkpoint).any(|()| false);
+        let flood = pool.run_many(vec![endless_job; 4 * QUEUE_JOBS_PER_THREAD]);
+        let mut flood = Box::pin(CpuShare::scope(Some(CpuShare::default()), flood));
+        assert!(futures::poll!(flood.as_mut()).is_pending());
+        let jobs = pool.run_many(Vec::from_iter((0..3).map(|idx| move || idx)));
+        let results = CpuShare::scope(Some(CpuShare::default()), jobs).await;
+        assert_eq!(results.expect("no panic"), [0, 1, 2]);
     }
 
     #[tokio::test]

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 /// Interval between reviews of all tenants, milliseconds.
 const REVIEW_INTERVAL_MS: u64 = 100;
@@ -27,11 +28,26 @@ tokio::task_local! {
 #[derive(Debug, Clone, Default)]
 pub struct CpuShare(Arc<ShareState>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct ShareState {
     /// CPU time since the last review.
     used_us: AtomicU64,
     is_demoted: AtomicBool,
+    /// The jobs that run in the pool with spare threads. Changes under the lock of that pool's queue.
+    n_running_jobs: AtomicUsize,
+    /// A place in the queue that no other tenant can take.
+    own_queue_place: Arc<Semaphore>,
+}
+
+impl Default for ShareState {
+    fn default() -> Self {
+        Self {
+            used_us: AtomicU64::new(0),
+            is_demoted: AtomicBool::new(false),
+            n_running_jobs: AtomicUsize::new(0),
+            own_queue_place: Arc::new(Semaphore::new(1)),
+        }
+    }
 }
 
 impl CpuShare {
@@ -51,6 +67,14 @@ impl CpuShare {
 
     pub(super) fn is_demoted(&self) -> bool {
         self.0.is_demoted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn n_running_jobs(&self) -> &AtomicUsize {
+        &self.0.n_running_jobs
+    }
+
+    pub(super) fn own_queue_place(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.0.own_queue_place)
     }
 
     pub(super) fn charge(&self, cpu_us: u64) {

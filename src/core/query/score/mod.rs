@@ -17,6 +17,7 @@ use arrow_array::RecordBatch;
 
 use super::late_interaction::LateInteraction;
 use super::request::Curve;
+use crate::error::cancellation::checkpoint;
 use crate::filter::{self, BoundFilter, Columns, RowMask};
 use crate::rows::{self, ScalarColumn, SparseColumn, sparse};
 use crate::types::AttrId;
@@ -236,6 +237,7 @@ impl Node {
     }
 
     fn eval(&self, batch: &RecordBatch) -> Column {
+        checkpoint();
         let n_rows = batch.num_rows();
         match self {
             Self::Filter(filter) => {
