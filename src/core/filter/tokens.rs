@@ -1,5 +1,6 @@
 //! Token predicates on text.
 
+use crate::error::cancellation::checkpoint;
 use crate::text::{Analyzer, QueryTokens};
 use crate::types::filter::TokenOp;
 use crate::types::{Analysis, Tokenizer};
@@ -20,23 +21,17 @@ pub struct TokenTest {
     pub slop: u32,
 }
 
-/// A token of a phrase, found in a text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Occurrence {
-    /// The token's position in the phrase, and its number among the query tokens.
-    token: (usize, usize),
-    position: usize,
-}
-
 /// Reusable state for matching many rows.
 pub(super) struct Matcher<'a> {
     test: &'a TokenTest,
     analyzer: Analyzer,
-    /// Sorted query tokens with their positions; duplicates are kept only for phrases.
-    query_tokens: Vec<(&'a str, usize)>,
-    /// The occurrences of a phrase's tokens in the current row.
-    occurrences: Vec<Occurrence>,
-    /// Match flags for the query tokens.
+    /// The distinct query tokens, sorted. The prefix has the index after theirs.
+    query_tokens: Vec<&'a str>,
+    /// The tokens of a phrase in order: the position in it, and the index. Empty for other tests.
+    phrase: Vec<(usize, usize)>,
+    /// By index, where the current row has the tokens of a phrase. A token that the phrase repeats has one list.
+    positions: Vec<Vec<usize>>,
+    /// Match flags, by index.
     is_matched: Vec<bool>,
 }
 
@@ -63,18 +58,23 @@ impl TokenTest {
 
     pub(super) fn matcher(&self) -> Matcher<'_> {
         let tokens = self.asked.tokens.iter();
-        let mut query_tokens: Vec<(&str, usize)> = tokens
-            .map(|(position, token)| (&**token, *position))
-            .collect();
+        let mut query_tokens: Vec<&str> = tokens.clone().map(|(_, token)| &**token).collect();
         query_tokens.sort_unstable();
-        if self.ignores_positions() {
-            query_tokens.dedup_by_key(|(token, _)| *token);
+        query_tokens.dedup();
+        let n_tokens = query_tokens.len();
+        let mut phrase = Vec::new();
+        if !self.ignores_positions() {
+            let index = |token: &str| query_tokens.partition_point(|other| *other < token);
+            phrase.extend(tokens.map(|(position, token)| (*position, index(token))));
+            phrase.extend((self.asked.prefix.iter()).map(|(position, _)| (*position, n_tokens)));
+            phrase.sort_unstable();
         }
         Matcher {
             analyzer: Analyzer::new(&self.analysis),
-            occurrences: Vec::new(),
-            is_matched: vec![false; query_tokens.len() + 1],
+            positions: vec![Vec::new(); phrase.len().min(n_tokens + 1)],
+            is_matched: vec![false; n_tokens + 1],
             query_tokens,
+            phrase,
             test: self,
         }
     }
@@ -87,10 +87,12 @@ impl Matcher<'_> {
             test,
             analyzer,
             query_tokens,
-            occurrences,
+            phrase,
+            positions,
             is_matched,
         } = self;
-        occurrences.clear();
+        checkpoint();
+        positions.iter_mut().for_each(Vec::clear);
         is_matched.fill(false);
         let (prefix, n_tokens) = (test.asked.prefix.as_ref(), query_tokens.len());
         let n_terms = n_tokens + usize::from(prefix.is_some());
@@ -110,22 +112,15 @@ impl Matcher<'_> {
             analyzer.each(text, |token| {
                 let position = base + token.position;
                 next_position = position + 1;
-                let first_index = query_tokens.partition_point(|(other, _)| *other < token.text);
-                let equal_tokens = query_tokens.iter().enumerate().skip(first_index);
-                let equal_tokens = equal_tokens.take_while(|(_, (other, _))| *other == token.text);
+                let equal_token = query_tokens.binary_search(&token.text).ok();
                 let matched_prefix = prefix.filter(|(_, prefix)| token.text.starts_with(&**prefix));
-                let query_positions = equal_tokens
-                    .map(|(token_index, (_, query_position))| (token_index, *query_position));
-                for (token_index, query_position) in query_positions
-                    .chain(matched_prefix.map(|(query_position, _)| (n_tokens, *query_position)))
+                for index in equal_token
+                    .into_iter()
+                    .chain(matched_prefix.map(|_| n_tokens))
                 {
-                    n_matched +=
-                        usize::from(!std::mem::replace(&mut is_matched[token_index], true));
+                    n_matched += usize::from(!std::mem::replace(&mut is_matched[index], true));
                     if test.op == TokenOp::Sequence {
-                        occurrences.push(Occurrence {
-                            token: (query_position, token_index),
-                            position,
-                        });
+                        positions[index].push(position);
                     }
                 }
                 n_matched < n_required
@@ -135,39 +130,37 @@ impl Matcher<'_> {
             }
             base = next_position + gap;
         }
-        n_matched == n_terms && has_phrase(occurrences, test.slop as usize)
+        n_matched == n_terms && has_phrase(phrase, positions, test.slop as usize)
     }
 }
 
 /// Whether an occurrence of each token can be chosen so that the displacements between neighbours add up to at most `slop`. As in
 /// tantivy, a word in between costs 1 and a transposition 2.
-fn has_phrase(occurrences: &mut [Occurrence], slop: usize) -> bool {
-    occurrences.sort_unstable();
-    let mut tokens = occurrences.chunk_by(|a, b| a.token == b.token);
-    // The last occurrence of each partial match, with the slop that it has used; ascending by position.
-    let mut partial_matches: Vec<(Occurrence, usize)> = tokens
-        .next()
-        .unwrap_or_default()
-        .iter()
-        .map(|first| (*first, 0))
-        .collect();
-    for token in tokens {
-        let extend_match = |next: &Occurrence| {
-            let due_position = |last: &Occurrence| last.position + (next.token.0 - last.token.0);
-            let first_candidate = partial_matches
-                .partition_point(|(last, _)| due_position(last) + slop < next.position);
+fn has_phrase(phrase: &[(usize, usize)], positions: &mut [Vec<usize>], slop: usize) -> bool {
+    let Some((_, first_index)) = phrase.first() else {
+        return false;
+    };
+    positions.iter_mut().for_each(|list| list.sort_unstable());
+    // The last position of each partial match, with the slop that it has used; ascending.
+    let first_positions = positions[*first_index].iter();
+    let mut partial_matches: Vec<(usize, usize)> = first_positions.map(|at| (*at, 0)).collect();
+    for ((last_offset, _), (offset, index)) in phrase.iter().zip(&phrase[1..]) {
+        let step = offset - last_offset;
+        let extend_match = |next: &usize| {
+            checkpoint();
+            let first_candidate =
+                partial_matches.partition_point(|(last, _)| last + step + slop < *next);
             let within_slop = partial_matches[first_candidate..]
                 .iter()
-                .take_while(|(last, _)| due_position(last) <= next.position + slop);
+                .take_while(|(last, _)| last + step <= next + slop);
             // A repeated word needs two occurrences.
-            let within_slop = within_slop
-                .filter(|(last, _)| last.position != next.position || last.token.0 == next.token.0);
+            let within_slop = within_slop.filter(|(last, _)| last != next || step == 0);
             let used_slop = within_slop
-                .map(|(last, used_slop)| used_slop + due_position(last).abs_diff(next.position))
+                .map(|(last, used_slop)| used_slop + (last + step).abs_diff(*next))
                 .min()?;
             (used_slop <= slop).then_some((*next, used_slop))
         };
-        partial_matches = token.iter().filter_map(extend_match).collect();
+        partial_matches = positions[*index].iter().filter_map(extend_match).collect();
     }
     !partial_matches.is_empty()
 }

@@ -1,11 +1,13 @@
 //! Highlighting: selects the fragments of a text that best match a query.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
+use roaring::RoaringTreemap;
 use serde::{Deserialize, Serialize};
 
 use super::analyzer::Analyzer;
+use crate::error::cancellation::checkpoint;
 use crate::types::Analysis;
 use crate::types::tokens::QueryTokens;
 
@@ -137,8 +139,8 @@ pub struct HighlightTerms<'a> {
     pub phrase: Option<&'a QueryTokens>,
 }
 
-/// A candidate fragment.
-#[derive(Debug, Clone, Default)]
+/// The fragment that is being read.
+#[derive(Debug, Default)]
 struct Candidate {
     range: Range<usize>,
     /// Length in tokens.
@@ -149,16 +151,42 @@ struct Candidate {
 }
 
 impl Candidate {
-    /// Adds a match with its counts; overlapping bigrams merge into one match.
-    fn add(&mut self, range: Range<usize>, counts: &[Vec<u32>]) {
+    /// Adds a match of these terms, each a clause and an index in it; overlapping bigrams merge into one match.
+    fn add(&mut self, range: Range<usize>, terms: &[(usize, usize)]) {
         match self.matches.last_mut() {
             Some(last) if overlaps(last, &range) => last.end = last.end.max(range.end),
             _ => self.matches.push(range),
         }
-        let total = self.counts.iter_mut().flatten();
-        for (total, count) in total.zip(counts.iter().flatten()) {
-            *total += count;
+        for (clause, index) in terms {
+            self.counts[*clause][*index] += 1;
         }
+    }
+
+    /// Hands the fragment to `visit` if it has a match, and begins the one at `range`.
+    fn advance(&mut self, range: Range<usize>, visit: &mut impl FnMut(&Self)) {
+        if !self.matches.is_empty() {
+            visit(self);
+            self.matches.clear();
+            self.counts.iter_mut().for_each(|counts| counts.fill(0));
+        }
+        self.range = range;
+        self.length = 0;
+    }
+}
+
+/// A fragment that may be among the best, with its ranges in bytes.
+struct ScoredFragment {
+    score: f64,
+    element: usize,
+    range: Range<usize>,
+    matches: Vec<Range<usize>>,
+}
+
+impl ScoredFragment {
+    /// Keeps the best `limit` fragments. The sort is stable, so ties stay in text order.
+    fn keep_best(fragments: &mut Vec<Self>, limit: usize) {
+        fragments.sort_by(|a, b| b.score.total_cmp(&a.score));
+        fragments.truncate(limit);
     }
 }
 
@@ -178,133 +206,112 @@ pub fn highlight(
     score: impl Fn(&[Vec<u32>], u32) -> f64,
 ) -> Vec<Fragment> {
     let mut analyzer = Analyzer::new(analysis);
-    let mut scored_fragments: Vec<(f64, &str, Option<FragmentOffsets>)> = Vec::new();
+    let mut best_fragments: Vec<ScoredFragment> = Vec::new();
     for (element, text) in texts.iter().enumerate() {
-        let matching_ranges = candidates(&mut analyzer, text, clauses, options.by);
-        let matching_ranges = matching_ranges
-            .into_iter()
-            .filter(|candidate| !candidate.matches.is_empty());
+        each_candidate(&mut analyzer, text, clauses, options.by, |candidate| {
+            best_fragments.push(ScoredFragment {
+                score: score(&candidate.counts, candidate.length),
+                element,
+                range: candidate.range.clone(),
+                matches: options
+                    .offsets
+                    .map(|_| candidate.matches.clone())
+                    .unwrap_or_default(),
+            });
+            if best_fragments.len() > options.limit.saturating_mul(2) {
+                ScoredFragment::keep_best(&mut best_fragments, options.limit);
+            }
+        });
+    }
+    ScoredFragment::keep_best(&mut best_fragments, options.limit);
+    // Offsets are converted in text order, in one pass over each text.
+    let mut ranked: Vec<(usize, ScoredFragment)> = best_fragments.into_iter().enumerate().collect();
+    ranked.sort_by_key(|(_, fragment)| (fragment.element, fragment.range.start));
+    let mut fragments = BTreeMap::new();
+    for same_text in ranked.chunk_by(|(_, a), (_, b)| a.element == b.element) {
+        let text = texts[same_text[0].1.element];
         let mut converter = options.offsets.map(|unit| OffsetConverter {
             text,
             unit,
             byte: 0,
             count: 0,
         });
-        scored_fragments.extend(matching_ranges.map(|candidate| {
-            let offsets = converter.as_mut().map(|converter| FragmentOffsets {
-                range: converter.range(&candidate.range),
-                matches: candidate
-                    .matches
-                    .iter()
-                    .map(|range| converter.range(range))
-                    .collect(),
-                element: is_list.then_some(element),
+        for (rank, fragment) in same_text {
+            let place = converter.as_mut().map(|converter| FragmentOffsets {
+                range: converter.range(&fragment.range),
+                matches: (fragment.matches.iter().map(|range| converter.range(range))).collect(),
+                element: is_list.then_some(fragment.element),
             });
-            (
-                score(&candidate.counts, candidate.length),
-                &text[candidate.range],
-                offsets,
-            )
-        }));
+            let text = text[fragment.range.clone()].to_owned();
+            fragments.insert(rank, Fragment { text, place });
+        }
     }
-    // The sort is stable, so ties stay in text order.
-    scored_fragments.sort_by(|(a, ..), (b, ..)| b.total_cmp(a));
-    scored_fragments.truncate(options.limit);
-    let to_fragment = |(_, text, offsets): (f64, &str, _)| Fragment {
-        text: text.to_owned(),
-        place: offsets,
-    };
-    scored_fragments.into_iter().map(to_fragment).collect()
+    fragments.into_values().collect()
 }
 
-/// Splits a text into candidate fragments and collects their matches.
-fn candidates(
+/// Calls `visit` with each fragment of a text that has a match. They take turns in one buffer, since a text may have millions, and
+/// a query thousands of terms.
+fn each_candidate(
     analyzer: &mut Analyzer,
     text: &str,
     clauses: &[HighlightTerms<'_>],
     by: FragmentBy,
-) -> Vec<Candidate> {
-    let zero_counts = || {
-        let counts = clauses
-            .iter()
-            .map(|clause| vec![0; clause.tokens.len() + 1]);
-        counts.collect::<Vec<_>>()
-    };
-    let mut fragments: Vec<Candidate> = fragment_ranges(text, by)
-        .into_iter()
-        .map(|range| Candidate {
-            range,
-            counts: zero_counts(),
-            ..Candidate::default()
-        })
-        .collect();
-    let mut fragment_index = 0;
-    let phrase_positions: Vec<Option<BTreeSet<usize>>> = clauses
+    mut visit: impl FnMut(&Candidate),
+) {
+    let phrase_positions: Vec<Option<RoaringTreemap>> = clauses
         .iter()
         .map(|clause| Some(positions_in_phrase(analyzer, text, clause.phrase?)))
         .collect();
+    let mut ranges = fragment_ranges(text, by).into_iter();
+    let mut candidate = Candidate {
+        counts: Vec::from_iter(
+            clauses
+                .iter()
+                .map(|clause| vec![0; clause.tokens.len() + 1]),
+        ),
+        ..Candidate::default()
+    };
+    let mut terms = Vec::new();
     analyzer.each(text, |token| {
-        let mut counts = zero_counts();
-        let mut is_match = false;
-        for ((clause, counts), positions) in clauses.iter().zip(&mut counts).zip(&phrase_positions)
-        {
-            if positions
-                .as_ref()
-                .is_some_and(|positions| !positions.contains(&token.position))
-            {
+        checkpoint();
+        terms.clear();
+        for (number, (clause, positions)) in clauses.iter().zip(&phrase_positions).enumerate() {
+            let is_outside =
+                |positions: &RoaringTreemap| !positions.contains(token.position as u64);
+            if positions.as_ref().is_some_and(is_outside) {
                 continue;
             }
-            if let Ok(index) = clause
-                .tokens
-                .binary_search_by(|term| (**term).cmp(token.text))
-            {
-                counts[index] = 1;
-                is_match = true;
+            if let Ok(index) = (clause.tokens).binary_search_by(|term| (**term).cmp(token.text)) {
+                terms.push((number, index));
             }
-            if clause
-                .prefix
-                .is_some_and(|prefix| token.text.starts_with(prefix))
-            {
-                counts[clause.tokens.len()] = 1;
-                is_match = true;
+            if (clause.prefix).is_some_and(|prefix| token.text.starts_with(prefix)) {
+                terms.push((number, clause.tokens.len()));
             }
         }
         if by == FragmentBy::Word {
-            let starts_new_fragment = |last: &Candidate| !overlaps(&last.range, &token.range);
-            if !is_match {
+            if terms.is_empty() {
                 return true;
             }
-            if fragments.last().is_none_or(starts_new_fragment) {
-                fragments.push(Candidate {
-                    range: token.range.clone(),
-                    length: 1,
-                    matches: vec![token.range],
-                    counts,
-                });
-            } else if let Some(last) = fragments.last_mut() {
-                last.range.end = last.range.end.max(token.range.end);
-                last.length += 1;
-                last.add(token.range, &counts);
+            if !overlaps(&candidate.range, &token.range) {
+                candidate.advance(token.range.clone(), &mut visit);
             }
-            return true;
+            candidate.range.end = candidate.range.end.max(token.range.end);
+        } else {
+            while candidate.range.end <= token.range.start {
+                let Some(range) = ranges.next() else {
+                    return false;
+                };
+                candidate.advance(range, &mut visit);
+            }
         }
-        while fragments
-            .get(fragment_index)
-            .is_some_and(|fragment| fragment.range.end <= token.range.start)
-        {
-            fragment_index += 1;
-        }
-        let Some(fragment) = fragments.get_mut(fragment_index) else {
-            return false;
-        };
-        fragment.length += 1;
+        candidate.length += 1;
         // A match that spans two fragments counts for neither.
-        if is_match && token.range.end <= fragment.range.end {
-            fragment.add(token.range, &counts);
+        if !terms.is_empty() && token.range.end <= candidate.range.end {
+            candidate.add(token.range, &terms);
         }
         true
     });
-    fragments
+    candidate.advance(0..0, &mut visit);
 }
 
 /// The positions of the tokens of a text that are part of an occurrence of a phrase.
@@ -312,33 +319,40 @@ fn positions_in_phrase(
     analyzer: &mut Analyzer,
     text: &str,
     phrase: &QueryTokens,
-) -> BTreeSet<usize> {
-    let terms = || phrase.tokens.iter().chain(&phrase.prefix);
-    // For each token, where the phrase would start, and which of its terms the token would be.
-    let mut matches: BTreeSet<(usize, usize)> = BTreeSet::new();
+) -> RoaringTreemap {
+    let tokens = phrase.tokens.iter();
+    let mut by_token: BTreeMap<&str, RoaringTreemap> = (tokens.clone())
+        .map(|(_, token)| (&**token, RoaringTreemap::new()))
+        .collect();
+    let mut with_prefix = RoaringTreemap::new();
     analyzer.each(text, |token| {
-        for (index, (offset, term)) in terms().enumerate() {
-            let is_prefix = index == phrase.tokens.len();
-            if **term == *token.text || (is_prefix && token.text.starts_with(&**term)) {
-                matches.extend(
-                    token
-                        .position
-                        .checked_sub(*offset)
-                        .map(|start| (start, index)),
-                );
-            }
+        checkpoint();
+        if let Some(positions) = by_token.get_mut(token.text) {
+            positions.insert(token.position as u64);
+        }
+        if (phrase.prefix.as_ref()).is_some_and(|(_, prefix)| token.text.starts_with(&**prefix)) {
+            with_prefix.insert(token.position as u64);
         }
         true
     });
-    let is_complete =
-        |start: &usize| (0..terms().count()).all(|index| matches.contains(&(*start, index)));
-    let starts = matches
+    let prefix = phrase.prefix.iter();
+    let terms: Vec<(u64, &RoaringTreemap)> = tokens
+        .map(|(offset, token)| (*offset as u64, &by_token[&**token]))
+        .chain(prefix.map(|(offset, _)| (*offset as u64, &with_prefix)))
+        .collect();
+    let Some((first_offset, first_positions)) = terms.first() else {
+        return RoaringTreemap::new();
+    };
+    let is_complete = |start: &u64| {
+        checkpoint();
+        (terms.iter()).all(|(offset, positions)| positions.contains(start + offset))
+    };
+    let starts = first_positions
         .iter()
-        .filter(|(_, index)| *index == 0)
-        .map(|(start, _)| *start);
-    let starts = starts.filter(is_complete);
+        .filter_map(|at| at.checked_sub(*first_offset));
     starts
-        .flat_map(|start| terms().map(move |(offset, _)| start + offset))
+        .filter(is_complete)
+        .flat_map(|start| terms.iter().map(move |(offset, _)| start + offset))
         .collect()
 }
 
