@@ -20,6 +20,9 @@ use crate::types::document::WriteBatch;
 /// The metadata that may name the namespace, so that a load balancer can route by it.
 const NAMESPACE_HEADER: &str = "elacsym-namespace";
 
+/// Memory for each byte of a message whose fields may be written as JSON: an escape has six bytes, and a buffer doubles.
+const JSON_TEXT_EXPANSION: u64 = 12;
+
 /// The framed messages of a response.
 pub(super) enum Reply {
     Whole(Bytes),
@@ -48,9 +51,14 @@ pub(super) struct Write {
 }
 
 impl Call {
-    /// Receives the only message.
+    /// Receives the only message, of a call that carries no documents or queries.
     pub(super) async fn message<M: Message + Default + 'static>(&mut self) -> Result<M> {
-        self.convert(Ok).await
+        let payload = self.frames.only(&self.caller).await?;
+        let charge = |message: M, meter: &Meter| {
+            meter.charge(JSON_TEXT_EXPANSION * message.encoded_len() as u64)?;
+            Ok(message)
+        };
+        self.decode(payload, charge).await
     }
 
     /// Receives the only message and converts it, on the compute pool if it is large.
@@ -59,13 +67,13 @@ impl Call {
         convert: impl FnOnce(M) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let payload = self.frames.only(&self.caller).await?;
-        self.decode(payload, convert).await
+        self.decode(payload, |message, _| convert(message)).await
     }
 
-    /// Like `convert`, for the next message of a stream; `None` at its end.
+    /// Like `convert`, for the next message of a stream; `None` at its end. `convert` charges the meter for what it adds.
     pub(super) async fn convert_next<M: Message + Default, T: Send + 'static>(
         &mut self,
-        convert: impl FnOnce(M) -> Result<T> + Send + 'static,
+        convert: impl FnOnce(M, &Meter) -> Result<T> + Send + 'static,
     ) -> Result<Option<T>> {
         self.reservation = None;
         match self.frames.next(&self.caller).await? {
@@ -101,11 +109,11 @@ impl Call {
     async fn decode<M: Message + Default, T: Send + 'static>(
         &mut self,
         payload: Payload,
-        convert: impl FnOnce(M) -> Result<T> + Send + 'static,
+        convert: impl FnOnce(M, &Meter) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let shape = self.shape;
         let (value, reservation) = payload
-            .parse(move |bytes, meter| convert(shape.decode(bytes, meter)?))
+            .parse(move |bytes, meter| convert(shape.decode(bytes, meter)?, meter))
             .await?;
         self.reservation = Some(reservation);
         Ok(value)

@@ -8,7 +8,8 @@ use std::sync::LazyLock;
 
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
-use prost_types::{DescriptorProto, FileDescriptorSet};
+use prost_types::field_descriptor_proto::{Label, Type};
+use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 use super::proto::DESCRIPTORS;
 use crate::error::{Error, Result};
@@ -22,13 +23,28 @@ const FIELD_BYTES: u64 = 64;
 const MAP_BYTES: u64 = 640;
 /// Memory for each byte of text or packed numbers: decoded, then copied or widened.
 const EXPANSION: u64 = 3;
+/// Memory for a number of a list that passes through the JSON format: decoded, as a JSON value and its copy, and typed.
+const JSON_NUMBER_BYTES: u64 = 80;
+/// The message whose values are converted without JSON values for their packed numbers.
+const DOCUMENT: &str = ".elacsym.v1.Document";
+/// The name of the lists of numbers that stay packed everywhere.
+const VECTOR_FIELD: &str = "vector";
+
+#[derive(Debug, Clone, Copy)]
+enum Field {
+    /// A message, with its position in [`SHAPES`].
+    Message(usize),
+    /// A list of numbers, each of so many bytes, which become JSON values outside a document.
+    Numbers(u64),
+    Other,
+}
 
 /// The layout of a type of message.
 #[derive(Debug)]
 pub(super) struct Shape {
     name: String,
-    /// By field number: the position in [`SHAPES`] if the field is a message.
-    fields: BTreeMap<u32, Option<usize>>,
+    /// By field number.
+    fields: BTreeMap<u32, Field>,
     memory_bytes: u64,
 }
 
@@ -46,6 +62,15 @@ static SHAPES: LazyLock<Vec<Shape>> = LazyLock::new(|| {
         );
     }
     let position = |type_name: &str| messages.iter().position(|(name, _)| name == type_name);
+    let kind = |field: &FieldDescriptorProto| {
+        let is_list = field.label() == Label::Repeated && field.name() != VECTOR_FIELD;
+        match (position(field.type_name()), field.r#type()) {
+            (Some(position), _) => Field::Message(position),
+            (None, Type::Float) if is_list => Field::Numbers(4),
+            (None, Type::Double) if is_list => Field::Numbers(8),
+            (None, _) => Field::Other,
+        }
+    };
     let shape = |(name, message): &(String, &DescriptorProto)| {
         let fields = message.field.iter();
         let n_slots = fields
@@ -56,7 +81,7 @@ static SHAPES: LazyLock<Vec<Shape>> = LazyLock::new(|| {
         Shape {
             name: name.clone(),
             fields: fields
-                .map(|field| (field.number().unsigned_abs(), position(field.type_name())))
+                .map(|field| (field.number().unsigned_abs(), kind(field)))
                 .collect(),
             // Only the entries of maps are nested types.
             memory_bytes: FIELD_BYTES * n_slots as u64
@@ -86,20 +111,21 @@ impl Shape {
 
     /// Decodes a message of this type. Errors: `Malformed`; the meter's error if memory is short.
     pub(super) fn decode<M: Message + Default>(&self, bytes: &[u8], meter: &Meter) -> Result<M> {
-        meter.charge(self.measure(bytes, 0)?)?;
+        meter.charge(self.measure(bytes, 0, false)?)?;
         M::decode(bytes).map_err(|error| self.malformed(error))
     }
 
-    /// Estimates the memory of a decoded message.
-    fn measure(&self, mut bytes: &[u8], depth: usize) -> Result<u64> {
+    /// Estimates the memory of a message, decoded and converted.
+    fn measure(&self, mut bytes: &[u8], depth: usize, is_in_document: bool) -> Result<u64> {
         if depth > DEPTH_MAX {
             return Err(self.malformed(format!("expected at most {DEPTH_MAX} levels of nesting")));
         }
+        let is_in_document = is_in_document || self.name == DOCUMENT;
         let mut memory_bytes = self.memory_bytes;
         while !bytes.is_empty() {
             let (number, wire_type) =
                 decode_key(&mut bytes).map_err(|error| self.malformed(error))?;
-            let nested_shape = self.fields.get(&number).ok_or_else(|| {
+            let field = self.fields.get(&number).ok_or_else(|| {
                 self.malformed(format!("unknown field number {number}: generate the client from this server's `.proto` files"))
             })?;
             let length = match wire_type {
@@ -117,10 +143,13 @@ impl Shape {
                 .and_then(|length| bytes.split_off(..length));
             let contents =
                 contents.ok_or_else(|| self.malformed(format!("field {number} is truncated")))?;
-            memory_bytes += match (nested_shape, wire_type) {
-                (Some(position), _) => SHAPES[*position].measure(contents, depth + 1)?,
-                (None, WireType::LengthDelimited) => FIELD_BYTES + EXPANSION * length,
-                (None, _) => EXPANSION * length,
+            memory_bytes += match (field, wire_type) {
+                (Field::Message(position), _) => {
+                    SHAPES[*position].measure(contents, depth + 1, is_in_document)?
+                }
+                (Field::Numbers(width), _) if !is_in_document => length / width * JSON_NUMBER_BYTES,
+                (_, WireType::LengthDelimited) => FIELD_BYTES + EXPANSION * length,
+                (_, _) => EXPANSION * length,
             };
         }
         Ok(memory_bytes)

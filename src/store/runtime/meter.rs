@@ -1,6 +1,7 @@
 //! Incremental memory accounting for one request against the shared budget.
 
 use std::cell::{Cell, RefCell};
+use std::io;
 
 use super::permit::{MemoryBudget, Permit};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
@@ -76,6 +77,60 @@ impl Meter {
     /// Returns the permits, which keep the memory reserved until dropped.
     pub fn into_permits(self) -> Vec<Permit> {
         self.permits.into_inner()
+    }
+}
+
+/// Bytes that are charged to a meter as they are written, for output whose size is not known before.
+#[derive(Debug)]
+pub struct MeteredBuffer<'a> {
+    bytes: Vec<u8>,
+    meter: &'a Meter,
+    refusal: Option<Error>,
+}
+
+impl<'a> MeteredBuffer<'a> {
+    /// Returns what `write` writes. Errors: those of the meter; otherwise those of `write`.
+    pub fn fill(meter: &'a Meter, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<Vec<u8>> {
+        let mut buffer = Self {
+            bytes: Vec::new(),
+            meter,
+            refusal: None,
+        };
+        let outcome = write(&mut buffer);
+        buffer.refusal.map_or(outcome, Err).map(|()| buffer.bytes)
+    }
+
+    #[cold]
+    fn grow(&mut self, min_capacity: usize) -> io::Result<()> {
+        let old_capacity = self.bytes.capacity();
+        let capacity = min_capacity.max(old_capacity + old_capacity / 4);
+        if let Err(error) = self.meter.charge((capacity - old_capacity) as u64) {
+            self.refusal = Some(error);
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        self.bytes.reserve_exact(capacity - self.bytes.len());
+        Ok(())
+    }
+}
+
+impl io::Write for MeteredBuffer<'_> {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let length = self.bytes.len() + bytes.len();
+        if length > self.bytes.capacity() {
+            self.grow(length)?;
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

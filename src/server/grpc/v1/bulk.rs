@@ -6,19 +6,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use elacsym_api::import::{ImportOptions, Upload};
 use elacsym_api::wire::parameters::Parameters;
-use elacsym_api::wire::query::reply::encode as encode_json;
-use elacsym_api::wire::vecstore::VECTOR;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use prost::Message;
 
-use super::value::{object_json, raw_id};
+use super::lines::json_lines;
 use super::write::{metric_name, schema_json};
 use crate::error::{Error, Result};
 use crate::grpc::call::{Call, Reply, encode};
-use crate::grpc::json::{to_message, vector_json};
+use crate::grpc::json::to_message;
 use crate::grpc::proto::v1 as proto;
 use crate::http::idempotency_text;
+use crate::runtime::Meter;
 use crate::types::NamespaceName;
+
+/// Memory for each byte of the options, whose texts may be parsed as JSON.
+const OPTIONS_EXPANSION: u64 = 64;
 
 /// A message of the stream.
 struct Piece {
@@ -30,14 +33,18 @@ struct Piece {
 }
 
 impl Piece {
-    fn new(request: proto::BulkLoadRequest) -> Result<Self> {
-        let (mut bytes, has_documents) = (request.data, !request.documents.is_empty());
-        if has_documents && !bytes.is_empty() {
+    fn new(request: proto::BulkLoadRequest, meter: &Meter) -> Result<Self> {
+        let has_documents = !request.documents.is_empty();
+        if has_documents && !request.data.is_empty() {
             return Err(Error::invalid("expected `documents` or `data`, found both"));
         }
-        for document in request.documents {
-            bytes.extend(json_line(document)?);
-        }
+        let option_bytes = request.options.as_ref().map_or(0, Message::encoded_len);
+        meter.charge(OPTIONS_EXPANSION * option_bytes as u64)?;
+        let bytes = if has_documents {
+            json_lines(request.documents, meter)?
+        } else {
+            request.data
+        };
         Ok(Self {
             namespace: request.namespace,
             options: request.options,
@@ -60,26 +67,6 @@ impl Piece {
         }
         Ok(self.bytes)
     }
-}
-
-fn json_line(document: proto::Document) -> Result<Vec<u8>> {
-    let mut row = object_json(document.attributes)?;
-    let id = document
-        .id
-        .map(|id| raw_id(Some(id)))
-        .transpose()?
-        .map(|id| ("id", id.to_json()));
-    let vector = (!document.vector.is_empty()).then(|| (VECTOR, vector_json(&document.vector)));
-    for (name, value) in id.into_iter().chain(vector) {
-        if row.insert(name.to_owned(), value).is_some() {
-            return Err(Error::invalid(format!(
-                "`{name}` is both a field of a document and one of its `attributes`"
-            )));
-        }
-    }
-    let mut line = encode_json(&row)?;
-    line.push(b'\n');
-    Ok(line)
 }
 
 fn import_options(options: proto::BulkLoadOptions) -> Result<ImportOptions> {

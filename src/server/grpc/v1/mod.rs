@@ -3,6 +3,7 @@
 pub(super) mod admin;
 pub(super) mod bulk;
 mod filter;
+mod lines;
 mod query;
 mod results;
 pub(super) mod search;

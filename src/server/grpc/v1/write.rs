@@ -164,11 +164,29 @@ fn bare_document(id: Option<proto::Id>) -> Result<Document> {
     })
 }
 
+/// Converts a value of a document. No vector in it becomes JSON values, which take eight times its memory.
 fn raw_value(value: proto::Value) -> Result<RawValue> {
     match value.kind {
         Some(value::Kind::VectorValue(vector)) => raw_vector(&vector.values),
+        Some(value::Kind::ListValue(list)) if list.values.iter().any(is_container) => {
+            let items = list.values.into_iter().map(raw_value);
+            items.collect::<Result<_>>().map(RawValue::Array)
+        }
+        Some(value::Kind::ObjectValue(object)) => {
+            let entries = object.fields.into_iter();
+            let entries = entries.map(|(name, value)| Ok((name.into(), raw_value(value)?)));
+            entries.collect::<Result<_>>().map(RawValue::Object)
+        }
         _ => Ok(filter::raw(&value_json(value)?)),
     }
+}
+
+fn is_container(value: &proto::Value) -> bool {
+    use value::Kind::{ListValue, ObjectValue, VectorValue};
+    matches!(
+        value.kind,
+        Some(VectorValue(_) | ListValue(_) | ObjectValue(_))
+    )
 }
 
 pub(super) fn metric_message(metric: DistanceMetric) -> proto::DistanceMetric {
