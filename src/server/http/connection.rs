@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
+use axum::body::{Body, HttpBody};
+use bytes::Bytes;
+use hyper::body::{Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -26,7 +29,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 /// The signs of life of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
-    /// Handlers that are running. They have timeouts of their own.
+    /// Handlers that are running, which have timeouts of their own, and streams that wait for their next message.
     requests: AtomicUsize,
     has_written: AtomicBool,
 }
@@ -47,6 +50,18 @@ impl Activity {
         RequestGuard(Arc::clone(self))
     }
 
+    /// Makes a streamed response count as running while it waits for the server, but not while it waits for its reader.
+    pub(super) fn watch_body(self: Arc<Self>, body: Body) -> Body {
+        if body.size_hint().exact().is_some() {
+            return body;
+        }
+        Body::new(WatchedBody {
+            body,
+            activity: self,
+            guard: None,
+        })
+    }
+
     /// Resolves once no handler has run and nothing was written for `timeout_ms`. Cancel safe.
     pub(super) async fn stalled(&self, timeout_ms: u64) {
         let mut idle_checks = 0;
@@ -56,6 +71,39 @@ impl Activity {
                 || self.has_written.swap(false, Ordering::Relaxed);
             idle_checks = if is_active { 0 } else { idle_checks + 1 };
         }
+    }
+}
+
+struct WatchedBody {
+    body: Body,
+    activity: Arc<Activity>,
+    /// Set while the body has no frame ready.
+    guard: Option<RequestGuard>,
+}
+
+impl HttpBody for WatchedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if frame.is_ready() {
+            self.guard = None;
+        } else if self.guard.is_none() {
+            self.guard = Some(self.activity.begin_request());
+        }
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 

@@ -1,6 +1,7 @@
 //! The listener: accepts connections, serves each in a task and drains them on shutdown.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::Router;
@@ -10,8 +11,7 @@ use futures::{FutureExt, TryFutureExt};
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto::Builder;
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -20,7 +20,7 @@ use tower::ServiceExt;
 
 use super::Tls;
 use super::authorize::HEADER_BYTES_MAX;
-use super::connection::{Activity, Socket, Transport};
+use super::connection::{Socket, Transport};
 use super::error::Problem;
 use super::region::without_region;
 use crate::config::ServerSettings;
@@ -32,6 +32,8 @@ use crate::runtime::{EventLoops, Shutdown};
 /// Connections above the limit that are told so at the same time, and the time that each gets. Others are just closed.
 const REFUSALS_MAX: usize = 64;
 const REFUSAL_MS: u64 = 2_000;
+/// Time that the peer of an idle connection gets to answer the GOAWAY of HTTP/2.
+const GOODBYE_MS: u64 = 1_000;
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
@@ -115,7 +117,7 @@ pub async fn serve(
         Error::new(ErrorKind::Unavailable, Code::TooManyConnections, message)
             .with_retry_after_ms(1_000),
     );
-    let (graceful, stop_signal) = (GracefulShutdown::new(), Shutdown::new());
+    let stop_signal = Shutdown::new();
     let mut connections = JoinSet::new();
     let accept_loop = async {
         loop {
@@ -138,29 +140,24 @@ pub async fn serve(
                 router: router.clone(),
                 workers: Handle::current(),
                 tls: tls.as_ref().map(Tls::acceptor),
-                watcher: graceful.watcher(),
+                idle_timeout_ms,
                 stop_signal: stop_signal.clone(),
             };
             let loop_assignment = event_loops.assign();
             let runtime = loop_assignment.runtime.clone();
             let task = RepollFuture::new(async move {
-                let (Ok(stream), activity) =
-                    (TcpStream::from_std(stream), Arc::<Activity>::default())
-                else {
+                keep_alive(&stream);
+                let Ok(stream) = TcpStream::from_std(stream) else {
                     return;
                 };
                 let serve_connection = connection.serve(Socket {
                     stream,
-                    activity: Arc::clone(&activity),
+                    activity: Arc::default(),
                     _permit: permit,
                     _loop_assignment: loop_assignment,
                 });
-                tokio::select! {
-                    biased;
-                    ended = within_ms(lifetime_ms, serve_connection) => if let Some(Err(error)) = ended {
-                        tracing::trace!(error = error.to_string(), "connection failed");
-                    },
-                    () = activity.stalled(idle_timeout_ms) => {}
+                if let Some(Err(error)) = within_ms(lifetime_ms, serve_connection).await {
+                    tracing::trace!(error = error.to_string(), "connection failed");
                 }
             });
             connections.spawn_on(task, &runtime);
@@ -179,7 +176,14 @@ pub async fn serve(
     }
     drop(socket);
     stop_signal.trigger();
-    graceful.shutdown().await;
+    while connections.join_next().await.is_some() {}
+}
+
+/// Has the system probe a silent peer, since an open stream would outlast one that vanished. Best effort.
+fn keep_alive(stream: &std::net::TcpStream) {
+    if let Ok(stream) = stream.try_clone() {
+        let _ = TcpSocket::from_std_stream(stream).set_keepalive(true);
+    }
 }
 
 /// The means to serve one connection.
@@ -187,7 +191,7 @@ struct Connection {
     router: Router,
     workers: Handle,
     tls: Option<TlsAcceptor>,
-    watcher: Watcher,
+    idle_timeout_ms: u64,
     stop_signal: Shutdown,
 }
 
@@ -199,14 +203,19 @@ impl Connection {
             Some(tls) => tokio::select! {
                 opened = Box::pin(handshake(tls, socket, self.router)) => opened?,
                 () = self.stop_signal.triggered() => return Ok(()),
+                () = activity.stalled(self.idle_timeout_ms) => return Ok(()),
             },
         };
-        let service = hyper::service::service_fn(move |request: Request<_>| {
+        let service = hyper::service::service_fn(|request: Request<_>| {
             let request_guard = activity.begin_request();
+            let activity = Arc::clone(&activity);
             router
                 .clone()
                 .oneshot(without_region(request.map(Body::new)))
-                .inspect_ok(move |_| drop(request_guard))
+                .map_ok(move |response| {
+                    drop(request_guard);
+                    response.map(|body| activity.watch_body(body))
+                })
         });
         let mut builder = Builder::new(StreamExecutor {
             workers: self.workers,
@@ -217,7 +226,19 @@ impl Connection {
             .http2()
             .max_header_list_size(2 * HEADER_BYTES_MAX as u32);
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(transport), service);
-        self.watcher.watch(connection.into_owned()).await
+        let mut connection = pin!(connection);
+        let patience_ms = tokio::select! {
+            biased;
+            ended = &mut connection => return ended,
+            () = self.stop_signal.triggered() => self.idle_timeout_ms,
+            () = activity.stalled(self.idle_timeout_ms) => GOODBYE_MS.min(self.idle_timeout_ms),
+        };
+        connection.as_mut().graceful_shutdown();
+        tokio::select! {
+            biased;
+            ended = connection => ended,
+            () = activity.stalled(patience_ms) => Ok(()),
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! The listener: TLS, mutual TLS, HTTP/2, and limits on headers, idle clients and connections.
 
+mod streams;
+
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
