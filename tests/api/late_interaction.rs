@@ -235,3 +235,32 @@ async fn invalid_lists_declarations_and_queries_name_their_cause() {
         )
         .await;
 }
+
+#[tokio::test]
+async fn estimate_counts_each_pair_of_a_query_vector_and_a_stored_one() {
+    let mut rig = Rig::new();
+    let rows = (0..10).map(|id| json!({"id": id, "tokens": vec![[1]; 1_000]}));
+    let rows = Value::from_iter(rows);
+    rig.write(
+        json!({"upsert_rows": rows, "schema": schema(1, false), "distance_metric": "dot_product"}),
+    )
+    .await;
+    rig.in_every_place(async |rig| {
+        for n_vectors in [1, 1_024] {
+            let rank_by = json!(["tokens", "ANN", vec![[1]; n_vectors]]);
+            let estimate = rig
+                .ok(
+                    "POST",
+                    "query/estimate",
+                    json!({"rank_by": rank_by, "limit": 1}),
+                )
+                .await;
+            let n_pairs = 10_000.0 * n_vectors as f64;
+            let figure = |name: &str| estimate[name].as_f64().expect("a number");
+            let ratio = figure("estimated_distance_calculations") / n_pairs;
+            assert!((1.0..1.1).contains(&ratio), "{estimate}");
+            assert_eq!(figure("cost_estimate") >= 0.01, n_vectors > 1, "{estimate}");
+        }
+    })
+    .await;
+}

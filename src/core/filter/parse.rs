@@ -64,7 +64,12 @@ pub fn parse_at(root: &str, json: &Json) -> Result<Filter> {
         nodes: 0,
         patterns: 0,
     };
-    parser.filter(json, 1)
+    let filter = parser.filter(json, 1)?;
+    if filter.token_bytes() > limits::FILTER_TOKEN_BYTES_MAX {
+        let what = "bytes of text for token operators";
+        return Err(parser.limit_error(what, limits::FILTER_TOKEN_BYTES_MAX));
+    }
+    Ok(filter)
 }
 
 /// Converts a JSON value without coercion; number lists stay flat if f64 represents them exactly.

@@ -388,8 +388,18 @@ impl Subquery {
 
     /// Counts the patterns in its filter and scores.
     pub fn patterns(&self) -> usize {
-        let scores = self.scores().into_iter().map(ScoreExpr::patterns);
-        self.filter().map_or(0, Filter::patterns) + scores.sum::<usize>()
+        self.sum_over_filters(Filter::patterns)
+    }
+
+    /// Counts the bytes of text in the token filters of its filter and scores.
+    pub fn token_bytes(&self) -> usize {
+        self.sum_over_filters(Filter::token_bytes)
+    }
+
+    fn sum_over_filters(&self, measure: fn(&Filter) -> usize) -> usize {
+        let scores = self.scores().into_iter();
+        let in_scores: usize = scores.map(|score| score.sum_over_filters(measure)).sum();
+        self.filter().map_or(0, measure) + in_scores
     }
 }
 

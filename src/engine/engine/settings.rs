@@ -60,7 +60,14 @@ impl Engine {
         name: &NamespaceName,
         rules: &[SynonymRule],
     ) -> Result<WalSeq> {
-        let change = BTreeMap::from([(SYNONYMS.to_owned(), synonyms::encode(rules)?)]);
+        let stored_rules = synonyms::encode(rules)?;
+        if let Some(stored_rules) = &stored_rules {
+            let view = self
+                .with_namespace(name, |namespace| async move { namespace.live_view().await })
+                .await?;
+            synonyms::check_size(stored_rules, &view.schema)?;
+        }
+        let change = BTreeMap::from([(SYNONYMS.to_owned(), stored_rules)]);
         self.commit_settings(name, change).await
     }
 

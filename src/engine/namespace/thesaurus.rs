@@ -1,17 +1,19 @@
-//! The synonyms of a namespace, analyzed once for all its searches.
+//! The synonyms of a namespace, analyzed once for all its searches and kept in the node's cache.
 
-use std::sync::Arc;
+use std::hash::Hash;
+use std::sync::{Arc, Weak};
 
 use tokio::sync::Mutex;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use super::{Namespace, View};
 use crate::error::Result;
 use crate::lsm::settings::SYNONYMS;
 use crate::query::search::synonyms::{self, Thesaurus};
 
-/// The thesaurus that was last used, with the stored rules that it was made of.
+/// The thesaurus that was last made, with its key in the cache. Concurrent searches share it even if the cache has dropped it.
 #[derive(Debug, Default)]
-pub(super) struct CachedThesaurus(Mutex<Option<(String, Arc<Thesaurus>)>>);
+pub(super) struct CachedThesaurus(Mutex<(Arc<str>, Weak<Thesaurus>)>);
 
 impl Namespace {
     /// The thesaurus of a view; `None` without synonyms. Errors: as [`synonyms::decode`]. Cancel safe.
@@ -19,17 +21,24 @@ impl Namespace {
         let Some(stored_rules) = view.state.config.get(SYNONYMS) else {
             return Ok(None);
         };
-        let mut cached = self.thesaurus.0.lock().await;
-        if let Some((cached_rules, thesaurus)) = &*cached
-            && cached_rules == stored_rules
-            && thesaurus.covers(&view.schema)
-        {
-            return Ok(Some(Arc::clone(thesaurus)));
+        let analyses = synonyms::served_analyses(stored_rules, &view.schema);
+        let mut digest = Xxh3Default::new();
+        (stored_rules, &analyses).hash(&mut digest);
+        let key: Arc<str> = format!("synonyms/{}/{:x}", self.id(), digest.digest128()).into();
+        let cache = &self.shared.cache;
+        if let Some(thesaurus) = cache.decoded(&key) {
+            return Ok(Some(thesaurus));
         }
-        let (rules, schema) = (stored_rules.clone(), Arc::clone(&view.schema));
-        let analyze = move || synonyms::decode(&rules).map(|rules| Thesaurus::new(rules, &schema));
+        let mut latest = self.thesaurus.0.lock().await;
+        if let Some(thesaurus) = latest.1.upgrade().filter(|_| latest.0 == key) {
+            return Ok(Some(thesaurus));
+        }
+        let rules = stored_rules.clone();
+        let analyze =
+            move || synonyms::decode(&rules).map(|rules| Thesaurus::new(rules, &analyses));
         let thesaurus = Arc::new(self.shared.compute.run(analyze).await??);
-        *cached = Some((stored_rules.clone(), Arc::clone(&thesaurus)));
+        cache.keep_decoded(&key, Arc::clone(&thesaurus), thesaurus.memory_bytes());
+        *latest = (key, Arc::downgrade(&thesaurus));
         Ok(Some(thesaurus))
     }
 }

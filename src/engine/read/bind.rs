@@ -13,7 +13,13 @@ use crate::query::order::OrderBy;
 use crate::query::request::{Query, QueryRequest, Subquery};
 use crate::query::search::{StoredSpellings, Translation};
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
+use crate::runtime::ComputePool;
 use crate::types::{NamespaceSchema, limits};
+
+/// The most that is bound on the event loop, which is about a millisecond of work: the memory of the subqueries, and the bytes of a
+/// search box times its fields.
+const INLINE_BYTES_MAX: u64 = 256 << 10;
+const INLINE_SEARCH_BYTES_MAX: usize = 512;
 
 /// A subquery with its search box and facets, bound to the schema of a view.
 pub(super) struct PreparedSubquery<'a> {
@@ -31,18 +37,47 @@ pub(super) struct PreparedSubquery<'a> {
 
 impl<'a> PreparedSubquery<'a> {
     /// Binds a subquery, with the stored `spellings` of the words of its search box. Errors: `InvalidRequest`.
-    pub(super) fn bind(
+    ///
+    /// Cancel safe.
+    pub(super) async fn bind_with(
+        subquery: &'a Subquery,
+        schema: &Arc<NamespaceSchema>,
+        spellings: &StoredSpellings,
+        compute: &ComputePool,
+    ) -> Result<Self> {
+        // One letter may have thousands of synonyms.
+        if spellings.thesaurus.is_none() && is_cheap(std::slice::from_ref(subquery), schema) {
+            return Self::bind(subquery, schema, spellings);
+        }
+        let (subquery, schema, spellings) =
+            (subquery.clone(), Arc::clone(schema), spellings.clone());
+        let bind = move || {
+            PreparedSubquery::bind(&subquery, &schema, &spellings).map(PreparedSubquery::into_owned)
+        };
+        compute.run(bind).await?
+    }
+
+    fn into_owned(self) -> PreparedSubquery<'static> {
+        PreparedSubquery {
+            plain: Cow::Owned(self.plain.into_owned()),
+            tiered_query: self.tiered_query,
+            first_pass: self.first_pass,
+            bound: self.bound,
+            translation: self.translation,
+            facets: self.facets,
+        }
+    }
+
+    fn bind(
         subquery: &'a Subquery,
         schema: &NamespaceSchema,
         spellings: &StoredSpellings,
     ) -> Result<Self> {
-        let (search, facets) = match subquery {
-            Subquery::Search(query) => (query.search.as_ref(), query.facets.as_ref()),
+        let (translation, facets) = match subquery {
+            Subquery::Search(query) => (query.translate(schema, spellings)?, query.facets.as_ref()),
             _ => (None, None),
         };
-        let translation = search
-            .map(|search| search.translate_with(schema, spellings).map(Box::new))
-            .transpose()?;
+        let translation = translation.map(Box::new);
         let plain = match &translation {
             Some(translation) => Cow::Owned(translation.apply(subquery.base())),
             None => Cow::Borrowed(subquery.base()),
@@ -90,7 +125,17 @@ pub(super) enum BoundSubquery {
 impl BoundSubquery {
     fn bind(subquery: &Subquery, schema: &NamespaceSchema) -> Result<Self> {
         Ok(match subquery {
-            Subquery::Rows(query) => Self::Rows(Arc::new(query::bind(query, schema)?)),
+            Subquery::Rows(query) => {
+                let query = query::bind(query, schema)?;
+                let n_terms: usize = query.texts.iter().map(|text| text.tokens.len()).sum();
+                if n_terms > limits::QUERY_TERMS_MAX {
+                    return Err(Error::invalid(format!(
+                        "terms in the texts of one query: expected at most {}, found {n_terms}: search fewer attributes or words",
+                        limits::QUERY_TERMS_MAX
+                    )));
+                }
+                Self::Rows(Arc::new(query))
+            }
             Subquery::Totals(request) => {
                 Self::Totals(Arc::new(BoundTotals::bind(request, schema)?))
             }
@@ -181,10 +226,64 @@ pub(super) fn check_unindexed_scan(subqueries: &[PreparedSubquery<'_>], view: &V
     })
 }
 
-/// Binds all subqueries of a request.
+/// The memory of the filters that the facets of a subquery bind, each for itself.
+fn facet_filter_bytes(subquery: &Subquery) -> u64 {
+    /// Memory for each byte of a text whose tokens are single letters.
+    const TOKEN_EXPANSION: usize = 25;
+    let n_facets = match subquery {
+        Subquery::Search(search) => search.facets.as_ref().map_or(0, Vec::len),
+        _ => return 0,
+    };
+    let bound_bytes = subquery.token_bytes() * TOKEN_EXPANSION
+        + subquery.patterns() * limits::PATTERN_PROGRAM_BYTES_MAX;
+    n_facets.min(limits::FACETS_MAX) as u64 * (subquery.memory_bytes() + bound_bytes as u64)
+}
+
+/// Whether subqueries bind so quickly that the event loop may do it. A short pattern can take milliseconds to compile.
+fn is_cheap(subqueries: &[Subquery], schema: &NamespaceSchema) -> bool {
+    let search_bytes = |subquery: &Subquery| {
+        let Subquery::Search(query) = subquery else {
+            return None;
+        };
+        let search = query.search.as_ref()?;
+        let n_fields = if search.fields.is_empty() {
+            let attributes = schema.attributes.values();
+            attributes
+                .filter(|attribute| attribute.full_text.is_some())
+                .count()
+        } else {
+            search.fields.len()
+        };
+        Some(search.text.len().saturating_mul(n_fields.max(1)))
+    };
+    let bytes = |subquery: &Subquery| subquery.memory_bytes() + facet_filter_bytes(subquery);
+    let mut all = subqueries.iter();
+    all.clone().map(bytes).sum::<u64>() <= INLINE_BYTES_MAX
+        && all.clone().filter_map(search_bytes).sum::<usize>() <= INLINE_SEARCH_BYTES_MAX
+        && all.all(|subquery| subquery.patterns() == 0)
+}
+
+/// Binds all subqueries of a request, on the compute pool unless that is cheap. Cancel safe.
 ///
 /// Errors: `InvalidRequest` for no or too many subqueries, for more patterns in total than one filter may have, and for any
 /// invalid subquery.
+pub(super) async fn bind_off_loop<'a>(
+    request: &'a QueryRequest,
+    schema: &Arc<NamespaceSchema>,
+    compute: &ComputePool,
+) -> Result<Vec<PreparedSubquery<'a>>> {
+    if is_cheap(&request.asks, schema) {
+        return bind_all(request, schema);
+    }
+    let (request, schema) = (request.clone(), Arc::clone(schema));
+    let bind = move || -> Result<Vec<PreparedSubquery<'static>>> {
+        let subqueries = bind_all(&request, &schema)?.into_iter();
+        Ok(subqueries.map(PreparedSubquery::into_owned).collect())
+    };
+    compute.run(bind).await?
+}
+
+/// Like [`bind_off_loop`], on the calling thread.
 pub(super) fn bind_all<'a>(
     request: &'a QueryRequest,
     schema: &NamespaceSchema,
@@ -202,6 +301,21 @@ pub(super) fn bind_all<'a>(
     let clauses = request.asks.iter().map(Subquery::clauses).sum();
     let max = limits::REQUEST_CLAUSES_MAX;
     check_range("clauses of scores in one request", 0, max, clauses)?;
+    let token_bytes = request.asks.iter().map(Subquery::token_bytes).sum();
+    let max = limits::FILTER_TOKEN_BYTES_MAX;
+    check_range(
+        "bytes of text for the token filters of one request",
+        0,
+        max,
+        token_bytes,
+    )?;
+    let facet_bytes: u64 = request.asks.iter().map(facet_filter_bytes).sum();
+    if facet_bytes > limits::FACET_FILTER_BYTES_MAX {
+        return Err(Error::invalid(format!(
+            "`facets`: each has a copy of the filters: expected at most {} bytes of them in memory, found {facet_bytes}: use fewer facets or smaller filters",
+            limits::FACET_FILTER_BYTES_MAX
+        )));
+    }
     if let Some(fuse) = &request.fuse {
         query::fuse::check(fuse, request.asks.len())?;
         if !request

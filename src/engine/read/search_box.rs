@@ -23,13 +23,14 @@ pub(super) async fn bind_with_spellings<'a>(
     subquery: &'a Subquery,
     mut prepared: PreparedSubquery<'a>,
 ) -> Result<PreparedSubquery<'a>> {
+    let (schema, compute) = (&source.schema, &source.compute);
     let mut spellings = StoredSpellings {
         thesaurus: source.thesaurus.clone(),
         ..StoredSpellings::default()
     };
     // The synonyms decide which words may be typos.
     if spellings.thesaurus.is_some() {
-        prepared = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;
+        prepared = PreparedSubquery::bind_with(subquery, schema, &spellings, compute).await?;
     }
     let Some(translation) = &prepared.translation else {
         return Ok(prepared);
@@ -43,7 +44,7 @@ pub(super) async fn bind_with_spellings<'a>(
     let words = Vec::from_iter(words.iter().zip(frequencies));
     spellings.corrections = typos::correct(source, &words).await?;
     if !spellings.variants.is_empty() || !spellings.corrections.is_empty() {
-        prepared = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;
+        prepared = PreparedSubquery::bind_with(subquery, schema, &spellings, compute).await?;
     }
     drop_absent_words(&mut prepared, &found.absent_words);
     // A typo may spell another word. Only the words beside it show that.
@@ -52,7 +53,8 @@ pub(super) async fn bind_with_spellings<'a>(
         && let Some(correction) = typos::correct_rarest(source, &words).await?
     {
         spellings.corrections.push(correction);
-        let mut corrected = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;
+        let mut corrected =
+            PreparedSubquery::bind_with(subquery, schema, &spellings, compute).await?;
         drop_absent_words(&mut corrected, &found.absent_words);
         if !has_no_full_match(source, &corrected).await? {
             return Ok(corrected);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::bind::{bind_all, check_unindexed_scan};
+use super::bind::{bind_off_loop, check_unindexed_scan};
 use super::output::{ScanStats, SubqueryOutput};
 use super::scan::policy;
 use super::source::{Source, Spread};
@@ -50,7 +50,7 @@ pub(super) async fn run_view(
     let began_ms = shared.clock.monotonic_ms();
     let planning = Span::child("plan");
     let schema = policy::visible_schema(request, &view.schema);
-    let subqueries = bind_all(request, &schema)?;
+    let subqueries = bind_off_loop(request, &schema, &shared.compute).await?;
     if !request.explain {
         check_unindexed_scan(&subqueries, view)?;
     }

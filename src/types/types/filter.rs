@@ -168,6 +168,26 @@ impl Filter {
             .reduce(|first, second| Self::And(vec![first, second]))
     }
 
+    /// Counts the bytes of the texts that are to be split into tokens.
+    pub fn token_bytes(&self) -> usize {
+        let text_bytes = |value: &RawValue| match value {
+            RawValue::String(text) => text.len(),
+            _ => 0,
+        };
+        match self {
+            Self::And(children) | Self::Or(children) => {
+                children.iter().map(Self::token_bytes).sum()
+            }
+            Self::Not(child) => child.token_bytes(),
+            Self::Tokens {
+                value: RawValue::Array(texts),
+                ..
+            } => texts.iter().map(text_bytes).sum(),
+            Self::Tokens { value, .. } => text_bytes(value),
+            _ => 0,
+        }
+    }
+
     /// Counts the glob, regex and fuzzy patterns.
     pub fn patterns(&self) -> usize {
         match self {

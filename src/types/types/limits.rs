@@ -30,6 +30,12 @@ pub const TEXT_QUERY_CHARS_MAX: usize = 8_192;
 pub const FILTER_DEPTH_MAX: usize = 64;
 /// Maximum number of nodes of a filter, list operands counted one each: bounds work on hostile input.
 pub const FILTER_NODES_MAX: usize = 100_000;
+/// Maximum text in the token filters of a request, in bytes: its tokens take up to 25 times as much memory.
+pub const FILTER_TOKEN_BYTES_MAX: usize = 2 << 20;
+/// Maximum memory of the copies of a request's filters that its facets count with, in bytes.
+pub const FACET_FILTER_BYTES_MAX: u64 = 256 << 20;
+/// Longest label of an aggregate or a group key, in bytes: each group of a response repeats it.
+pub const LABEL_BYTES_MAX: usize = 1_024;
 /// Longest SQL-like filter, in bytes: bounds parsing cost.
 pub const FILTER_TEXT_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of patterns in a filter: bounds compilation cost.
@@ -60,6 +66,12 @@ pub const RANK_DEPTH_MAX: usize = 32;
 pub const RANK_CLAUSES_MAX: usize = 256;
 /// Maximum number of clauses of all rank expressions of a request.
 pub const REQUEST_CLAUSES_MAX: usize = 1_024;
+/// Maximum number of distinct terms in the text clauses of a query, summed over them: each is looked up in every part.
+pub const QUERY_TERMS_MAX: usize = 32_768;
+/// Maximum memory of the highlights of a query, in bytes: each may copy a whole text.
+pub const HIGHLIGHT_BYTES_MAX: usize = 128 << 20;
+/// Maximum memory of the results of a request besides its largest, in bytes: each query may copy the same documents.
+pub const FURTHER_RESULT_BYTES_MAX: u64 = 256 << 20;
 /// Maximum number of computed attributes of a query (the public API's limit).
 pub const COMPUTE_ATTRIBUTES_MAX: usize = 256;
 /// Maximum number of searches in a recall measurement: each queries the namespace twice.

@@ -1,10 +1,12 @@
 //! The search box with a semantic weight.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::mock::{Provider, vector_of};
 use super::{MODEL, NO_TEXTS, schema, start};
-use crate::rig::{QUERY, Rig, assert_includes};
+use crate::rig::{QUERY, Rig, assert_includes, ids};
 
 /// Document 1 has the word `ships`, 2 its meaning, 3 both, and 4 neither.
 async fn start_with_documents() -> (Rig, Provider) {
@@ -141,4 +143,51 @@ async fn filters_pages_facets_highlights_plans_and_reranking_work_with_it() {
     ] {
         rig.refused("POST", QUERY, body, 400, part).await;
     }
+}
+
+#[tokio::test]
+async fn required_words_keep_their_synonyms_variants_and_corrections_at_every_weight() {
+    let (mut rig, _provider) = start().await;
+    let texts = [
+        "red couch",
+        "crème brûlée",
+        "red sofa",
+        "Node.js",
+        "blue couch",
+    ];
+    let row = |(id, text)| json!({"id": id, "text": text, "n": id});
+    let rows = Value::from_iter((1..).zip(texts).map(row));
+    rig.write(json!({"schema": schema(MODEL), "upsert_rows": rows}))
+        .await;
+    let rules = json!({"synonyms": [["sofa", "couch"]]});
+    rig.ok("PUT", "config/synonyms", rules).await;
+    let cases: [(&str, &str, &[u64]); 8] = [
+        ("+creme", "or", &[2]),
+        ("+nodejs", "or", &[4]),
+        ("+sofa", "or", &[1, 3, 5]),
+        ("+sofa red", "or", &[1, 3, 5]),
+        ("+sofa -blue", "or", &[1, 3]),
+        ("sofa AND red", "or", &[1, 3]),
+        ("sofa red", "and", &[1, 3]),
+        ("+coucj", "or", &[1, 5]),
+    ];
+    rig.in_every_place(async |rig| {
+        for (text, operator, expected_ids) in cases {
+            let mut summaries = Vec::new();
+            for weight in [0.0, 0.5, 1.0] {
+                let search = json!({"query": text, "operator": operator, "semantic": weight, "typos": true});
+                let marks = json!({"marks": ["Highlight", "text", {"fragment_by": "word"}]});
+                let body = json!({"search": search, "limit": 9, "facets": ["n"], "compute_attributes": marks});
+                let answer = rig.query(body).await;
+                let rows = answer["rows"].as_array().into_iter().flatten();
+                let marks = BTreeMap::from_iter(ids(&answer).into_iter().zip(rows.map(|row| row["marks"].clone())));
+                assert_eq!(Vec::from_iter(marks.keys().copied()), expected_ids, "{text} at {weight}");
+                assert_eq!(answer["total"], expected_ids.len(), "{text} at {weight}");
+                summaries.push((marks, answer["facets"].clone()));
+            }
+            summaries.dedup();
+            assert_eq!(summaries.len(), 1, "{text}: {summaries:?}");
+        }
+    })
+    .await;
 }

@@ -186,3 +186,53 @@ async fn largest_rule_set_survives_a_flush_and_too_many_synonyms_get_a_warning()
     let warning = answer["search"]["warnings"][0].as_str().unwrap_or_default();
     assert!(warning.contains("synonyms were left out"), "{answer}");
 }
+
+#[tokio::test]
+async fn rules_that_add_nothing_count_against_the_budget_of_a_search() {
+    let rig = shop().await;
+    let warnings = async |rules: Vec<Value>| {
+        set(&rig, json!(rules)).await;
+        let answer = rig.query(json!({"search": "divan", "limit": 9})).await;
+        assert_eq!(ids(&answer), [0], "{answer}");
+        answer["search"]["warnings"].to_string()
+    };
+    let repeats = json!(["divan", "couch"].repeat(50));
+    assert_eq!(warnings(vec![repeats; 200]).await, "[]");
+    // These differ only until they are analyzed.
+    let respelled = |rule: usize| {
+        let spellings = (1..100).map(|n_signs| format!("couch{}", "!".repeat(n_signs)));
+        json!({"from": ["divan", format!("w{rule}")], "to": Vec::from_iter(spellings)})
+    };
+    let warning = warnings((0..100).map(respelled).collect()).await;
+    assert!(warning.contains("synonyms were left out"), "{warning}");
+}
+
+#[tokio::test]
+async fn schema_that_outgrows_its_synonyms_keeps_them_for_its_oldest_attributes() {
+    let mut rig = shop().await;
+    let filler =
+        |rule: usize| json!({"from": [format!("w{rule}")], "to": vec!["x".repeat(250); 100]});
+    let small_rules = json!([["divan", "couch"]]);
+    let large_rules = Value::from_iter((0..40).map(filler).chain([small_rules[0].clone()]));
+    set(&rig, large_rules.clone()).await;
+    for at in 0..20 {
+        let name = format!("a{at}");
+        let attribute =
+            json!({"type": "string", "full_text_search": {"max_token_length": 50 + at}});
+        let row = json!({"id": 100 + at, &name: "couch"});
+        rig.write(json!({"schema": {name: attribute}, "upsert_rows": [row]}))
+            .await;
+    }
+    rig.restart().await;
+    let answer = rig.query(json!({"search": "divan", "limit": 99})).await;
+    let warnings = answer["search"]["warnings"].to_string();
+    assert!(warnings.contains("searched without synonyms"), "{answer}");
+    let oldest = Vec::from_iter([0].into_iter().chain(100..115));
+    assert_eq!(matches(&rig, json!("divan")).await, oldest);
+    assert_eq!(rig.get(SYNONYMS).await["synonyms"], large_rules);
+    let body = json!({"synonyms": large_rules});
+    rig.refused("PUT", SYNONYMS, body, 400, "21 different settings")
+        .await;
+    set(&rig, small_rules).await;
+    assert_eq!(matches(&rig, json!("divan")).await.len(), 21);
+}

@@ -37,6 +37,30 @@ impl Hasher for Digest {
     }
 }
 
+/// A hasher that only sizes its input.
+#[derive(Default)]
+struct Size(usize);
+
+impl Hasher for Size {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 += bytes.len() + NODE_BYTES;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0 as u64
+    }
+}
+
+impl Subquery {
+    /// The approximate memory, bytes.
+    #[doc(hidden)]
+    pub fn memory_bytes(&self) -> u64 {
+        let mut size = Size::default();
+        hash_subquery(self, &mut size);
+        size.finish()
+    }
+}
+
 impl QueryRequest {
     /// Summarizes the request; `None` if its result must not be reused.
     pub fn fingerprint(&self) -> Option<Fingerprint> {
@@ -84,7 +108,7 @@ impl QueryRequest {
     }
 }
 
-fn hash_subquery(subquery: &Subquery, digest: &mut Digest) {
+fn hash_subquery(subquery: &Subquery, digest: &mut impl Hasher) {
     match subquery {
         Subquery::Rows(query) => {
             (
@@ -148,11 +172,11 @@ fn hash_subquery(subquery: &Subquery, digest: &mut Digest) {
             }
             hash_subquery(&query.base, digest);
         }
-        Subquery::Recall(_) => {}
+        Subquery::Recall(recall) => (&recall.rank_by, &recall.filter).hash(digest),
     }
 }
 
-fn hash_score(score: &ScoreExpr, digest: &mut Digest) {
+fn hash_score(score: &ScoreExpr, digest: &mut impl Hasher) {
     discriminant(score).hash(digest);
     match score {
         ScoreExpr::Filter(filter) | ScoreExpr::When { filter, .. } => filter.hash(digest),

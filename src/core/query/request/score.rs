@@ -163,11 +163,14 @@ impl ScoreExpr {
         1 + child_clauses.sum::<usize>()
     }
 
-    /// Counts the patterns in its filters.
-    pub(super) fn patterns(&self) -> usize {
+    /// Sums a measure over its filters.
+    pub(super) fn sum_over_filters(&self, measure: fn(&Filter) -> usize) -> usize {
         match self {
-            Self::Filter(filter) => filter.patterns(),
-            other => other.children().iter().map(Self::patterns).sum(),
+            Self::Filter(filter) => measure(filter),
+            other => {
+                let children = other.children().iter();
+                children.map(|child| child.sum_over_filters(measure)).sum()
+            }
         }
     }
 }

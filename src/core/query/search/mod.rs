@@ -84,6 +84,8 @@ pub struct Translation {
     root: Clause,
     /// The part of the root that every match must satisfy, apart from its optional words.
     conditions: Option<Clause>,
+    /// Whether a vector stands for the optional words, so that only the conditions narrow the rows.
+    is_by_meaning: bool,
     /// The words that typo correction may replace.
     pub words: Vec<Word>,
     /// The words that may have variants.
@@ -103,6 +105,28 @@ pub struct StoredSpellings {
     pub variants: Vec<Variant>,
     /// The synonyms of the namespace.
     pub thesaurus: Option<Arc<Thesaurus>>,
+}
+
+impl SearchQuery {
+    /// Translates the search box, if there is one. Errors: as [`SearchBox::translate`].
+    #[doc(hidden)]
+    pub fn translate(
+        &self,
+        schema: &NamespaceSchema,
+        spellings: &StoredSpellings,
+    ) -> Result<Option<Translation>> {
+        let Some(search_box) = &self.search else {
+            return Ok(None);
+        };
+        if !semantic::is_by_meaning_alone(self) {
+            return search_box.translate_with(schema, spellings).map(Some);
+        }
+        let translation = semantic::without_weight(search_box).translate_with(schema, spellings)?;
+        Ok(Some(Translation {
+            is_by_meaning: true,
+            ..translation
+        }))
+    }
 }
 
 impl SearchBox {
@@ -170,7 +194,13 @@ impl Translation {
 
     /// Returns `base`, narrowed and ranked by the search.
     pub fn apply(&self, base: &Subquery) -> Subquery {
-        let (mut subquery, mut filter) = (base.clone(), lower::filter(&self.root));
+        let mut subquery = base.clone();
+        let required = if self.is_by_meaning {
+            self.conditions.as_ref()
+        } else {
+            Some(&self.root)
+        };
+        let mut filter = required.map_or(Filter::And(Vec::new()), lower::filter);
         let base_filter = match &mut subquery {
             Subquery::Rows(query) => {
                 if query.rank_by == RankBy::Id && self.root.is_ranked() {

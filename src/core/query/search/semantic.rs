@@ -3,12 +3,11 @@
 use tantivy_query_grammar::{Occur, UserInputAst, UserInputLeaf};
 
 use super::leaf::Literal;
-use super::{SearchBox, SearchQuery, Translation, lower, syntax};
+use super::{SearchBox, SearchQuery, Translation, syntax};
 use crate::error::{Error, Result};
 use crate::query::embed::Embed;
 use crate::query::request::{Fuse, FuseBy, Query, QueryRequest, RankBy, Subquery};
 use crate::types::embedding::is_blank;
-use crate::types::filter::Filter;
 use crate::types::{NamespaceSchema, limits};
 
 /// The weight of meaning if a search asks for it without naming one.
@@ -22,27 +21,41 @@ fn invalid(problem: &str) -> Error {
     Error::invalid(format!("`search.semantic`: {problem}"))
 }
 
-/// Whether a subquery has a search box with a semantic weight.
+fn weight_of(search: &SearchQuery) -> Option<f64> {
+    let mut fields = search.search.as_ref()?.fields.iter();
+    Some(fields.rfind(|field| field.attribute == FIELD)?.weight)
+}
+
+pub(super) fn without_weight(search_box: &SearchBox) -> SearchBox {
+    let mut search_box = search_box.clone();
+    search_box.fields.retain(|field| field.attribute != FIELD);
+    search_box
+}
+
+/// Whether a search gives all weight to the meaning, and already ranks by the vector for it.
+pub(super) fn is_by_meaning_alone(search: &SearchQuery) -> bool {
+    let is_by_vector = |query: &Query| matches!(query.rank_by, RankBy::Vector { .. });
+    weight_of(search) == Some(1.0)
+        && matches!(&search.base, Subquery::Rows(query) if is_by_vector(query))
+}
+
+/// The semantic weight of a search that is yet to be expanded.
+fn pending_weight(search: &SearchQuery) -> Option<f64> {
+    weight_of(search).filter(|_| !is_by_meaning_alone(search))
+}
+
+/// Whether a subquery has a search box whose semantic weight is yet to be expanded.
 pub fn is_requested(subquery: &Subquery) -> bool {
-    let has_weight = |search_box: &SearchBox| {
-        search_box
-            .fields
-            .iter()
-            .any(|field| field.attribute == FIELD)
-    };
-    matches!(subquery, Subquery::Search(search) if search.search.as_ref().is_some_and(has_weight))
+    matches!(subquery, Subquery::Search(search) if pending_weight(search).is_some())
 }
 
 fn take_weight(search: &mut SearchQuery) -> Option<f64> {
-    let weights = search
-        .search
-        .as_mut()?
-        .fields
-        .extract_if(.., |field| field.attribute == FIELD);
-    weights.last().map(|field| field.weight)
+    let weight = pending_weight(search)?;
+    search.search = search.search.as_ref().map(without_weight);
+    Some(weight)
 }
 
-/// Returns the request without any semantic weight. Errors: `InvalidRequest`.
+/// Returns the request with a list by words, and one by meaning alone for each embedding. Errors: `InvalidRequest`.
 pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryRequest> {
     let mut request = request.clone();
     let weighted_search = request.asks.iter_mut().find_map(|subquery| match subquery {
@@ -94,8 +107,9 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
     for attribute in &attributes {
         // Every document within the conditions has some relevance, so the facets count all of them.
         request.asks.push(Subquery::Search(Box::new(SearchQuery {
-            base: Subquery::Rows(by_meaning(&candidates, &translation, attribute, &text)),
-            search: None,
+            base: Subquery::Rows(by_meaning(&candidates, attribute, &text)),
+            // Its conditions depend on the stored synonyms and variants, as those of the list by words do.
+            search: Some(search_box.clone().with_semantic(1.0)),
             facets: facets.take(),
         })));
         weights.push(weight / attributes.len() as f64);
@@ -129,19 +143,15 @@ fn vector_attributes<'a>(
     }
 }
 
-fn by_meaning(base: &Query, translation: &Translation, attribute: &str, text: &str) -> Query {
-    let mut query = base.clone();
-    translation.add_highlights(&mut query);
-    query.filter = Filter::both(
-        query.filter,
-        translation.conditions.as_ref().map(lower::filter),
-    );
-    query.rank_by = RankBy::Vector {
-        attribute: attribute.to_owned(),
-        vector: Embed::new(text).into_vector(),
-        exact: false,
-    };
-    query
+fn by_meaning(base: &Query, attribute: &str, text: &str) -> Query {
+    Query {
+        rank_by: RankBy::Vector {
+            attribute: attribute.to_owned(),
+            vector: Embed::new(text).into_vector(),
+            exact: false,
+        },
+        ..base.clone()
+    }
 }
 
 /// The text to embed: all that was typed, unless it has conditions, whose words would distort it.

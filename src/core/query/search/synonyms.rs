@@ -3,15 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::tiers::SYMBOLS;
 use super::variants::fold;
+use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
-use crate::text::{QueryTokens, analyze_query};
+use crate::text::{Analyzer, QueryTokens, analyze_query};
 use crate::types::{Analysis, NamespaceSchema, Tokenizer};
 
 /// Bytes of the stored rules. Every manifest holds them.
 const STORED_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the stored rules, times the analyses of the attributes. Bounds the time and the memory of a thesaurus.
+const ANALYZED_BYTES_MAX: usize = 16 << 20;
+/// Memory of a string or a list beyond its content.
+const ALLOCATION_BYTES: usize = 16;
 /// Phrases on one side of a rule.
 const PHRASES_MAX: usize = 100;
 /// Words of a phrase.
@@ -19,7 +25,7 @@ pub(super) const PHRASE_WORDS_MAX: usize = 8;
 const PHRASE_BYTES_MAX: usize = 256;
 
 /// A rule that lets a search box find other words than those typed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum SynonymRule {
     /// Each of these words or phrases also finds the others.
@@ -39,6 +45,16 @@ impl SynonymRule {
         match self {
             Self::Mutual(phrases) => (phrases, phrases),
             Self::OneWay { from, to } => (from, to),
+        }
+    }
+
+    fn without_repeats(self) -> Self {
+        match self {
+            Self::Mutual(phrases) => Self::Mutual(without_repeats(phrases)),
+            Self::OneWay { from, to } => Self::OneWay {
+                from: without_repeats(from),
+                to: without_repeats(to),
+            },
         }
     }
 
@@ -108,60 +124,137 @@ pub fn decode(stored_rules: &str) -> Result<Vec<SynonymRule>> {
     })
 }
 
+/// Checks that stored rules are small enough to serve all attributes of a schema. Errors: `InvalidRequest`.
+pub fn check_size(stored_rules: &str, schema: &NamespaceSchema) -> Result<()> {
+    let n_analyses = analyses(schema).len();
+    let max_bytes = ANALYZED_BYTES_MAX / n_analyses.max(1);
+    if stored_rules.len() > max_bytes {
+        return Err(Error::invalid(format!(
+            "`synonyms`: expected at most {max_bytes} bytes of JSON for attributes with {n_analyses} different settings of `full_text_search`, found {}: keep fewer rules, or give attributes the same settings",
+            stored_rules.len()
+        )));
+    }
+    Ok(())
+}
+
+/// The analyses that stored rules serve. If the schema has outgrown them, these are the analyses of its oldest attributes.
+pub fn served_analyses(stored_rules: &str, schema: &NamespaceSchema) -> Vec<Analysis> {
+    let mut analyses = analyses(schema);
+    analyses.truncate(ANALYZED_BYTES_MAX / stored_rules.len().max(1));
+    analyses
+}
+
+/// The distinct analyses of a schema, by the age of their attributes.
+fn analyses(schema: &NamespaceSchema) -> Vec<Analysis> {
+    let attributes = schema.attributes.values();
+    let by_id: BTreeMap<_, _> = attributes
+        .filter_map(|attribute| Some((attribute.id, attribute.full_text?.analysis)))
+        .collect();
+    let mut seen = BTreeSet::new();
+    let analyses = by_id.into_values();
+    analyses.filter(|analysis| seen.insert(*analysis)).collect()
+}
+
 /// The rules of a namespace, analyzed for its full-text attributes.
 #[derive(Debug)]
 pub struct Thesaurus {
+    /// Without repeated rules and phrases.
     rules: Vec<SynonymRule>,
-    /// The positions of the rules for each typed phrase, by its [`lookup_key`].
-    rules_by_key: BTreeMap<Analysis, BTreeMap<String, Vec<usize>>>,
+    /// For each analysis, the typed phrases in ascending order.
+    indexes: BTreeMap<Analysis, Box<[TypedPhrase]>>,
+}
+
+/// A phrase that a rule applies to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TypedPhrase {
+    /// The hash of its lookup key. Other keys may have it too.
+    hash: u32,
+    rule: u32,
+    position: u32,
+}
+
+fn hash(key: &str) -> u32 {
+    xxh3_64(key.as_bytes()) as u32
 }
 
 impl Thesaurus {
-    /// Analyzes rules for the attributes of a schema.
-    pub fn new(rules: Vec<SynonymRule>, schema: &NamespaceSchema) -> Self {
-        let index = |analysis: Analysis| {
-            let mut positions: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-            for (position, rule) in rules.iter().enumerate() {
-                for phrase in rule.sides().0 {
-                    let key = lookup_key(&analysis, phrase);
-                    positions.entry(key).or_default().push(position);
+    /// Analyzes rules for the [`served_analyses`].
+    pub fn new(rules: Vec<SynonymRule>, analyses: &[Analysis]) -> Self {
+        let rules = without_repeats(rules.into_iter().map(SynonymRule::without_repeats));
+        let index = |analysis: &Analysis| {
+            let mut keys = LookupKeys::new(analysis);
+            let mut index = Vec::new();
+            for (rule, phrases) in (0..).zip(rules.iter().map(|rule| rule.sides().0)) {
+                checkpoint();
+                let mut rule_keys = BTreeSet::new();
+                for (position, phrase) in (0..).zip(phrases) {
+                    let key = keys.of(phrase);
+                    let hash = hash(&key);
+                    if !key.is_empty() && rule_keys.insert(key) {
+                        index.push(TypedPhrase {
+                            hash,
+                            rule,
+                            position,
+                        });
+                    }
                 }
             }
-            positions.remove("");
-            (analysis, positions)
+            index.sort_unstable();
+            (*analysis, index.into_boxed_slice())
         };
         Self {
-            rules_by_key: analyses(schema).into_iter().map(index).collect(),
+            indexes: analyses.iter().map(index).collect(),
             rules,
         }
     }
 
-    /// Whether it was analyzed for all attributes of a schema.
-    pub fn covers(&self, schema: &NamespaceSchema) -> bool {
-        let is_known = |analysis| self.rules_by_key.contains_key(analysis);
-        analyses(schema).iter().all(is_known)
+    /// The approximate memory, bytes.
+    pub fn memory_bytes(&self) -> u64 {
+        let list_bytes = |phrases: &Vec<String>| {
+            let texts = phrases.iter().map(|text| text.len() + ALLOCATION_BYTES);
+            phrases.capacity() * size_of::<String>() + ALLOCATION_BYTES + texts.sum::<usize>()
+        };
+        let rules = self.rules.iter().map(|rule| match rule {
+            SynonymRule::Mutual(phrases) => list_bytes(phrases),
+            SynonymRule::OneWay { from, to } => list_bytes(from) + list_bytes(to),
+        });
+        let indexes = self.indexes.values().map(|index| size_of_val(&**index));
+        (size_of_val(&self.rules[..]) + rules.chain(indexes).sum::<usize>()) as u64
     }
 
-    /// The terms of the phrases that a typed one also finds, given its [`lookup_key`].
+    pub(super) fn serves(&self, analysis: &Analysis) -> bool {
+        self.indexes.contains_key(analysis)
+    }
+
+    /// Looks at the phrases that a typed one may also find, given its lookup key. Each item stands for the work on one phrase, and
+    /// has its terms if it is a synonym.
     pub(super) fn find<'a>(
         &'a self,
         analysis: Analysis,
         key: &'a str,
-    ) -> impl Iterator<Item = QueryTokens> + 'a {
-        let positions = (self.rules_by_key.get(&analysis)).and_then(|by_key| by_key.get(key));
-        let phrases =
-            (positions.into_iter().flatten()).flat_map(|position| self.rules[*position].sides().1);
-        phrases
-            .filter(move |phrase| lookup_key(&analysis, phrase) != key)
-            .map(move |phrase| analyze_words(&analysis, phrase))
-            .filter(|terms| !terms.is_empty())
+    ) -> impl Iterator<Item = Option<QueryTokens>> + 'a {
+        let index = self.indexes.get(&analysis).map_or(&[][..], |index| index);
+        let hash = hash(key);
+        let entries = index[index.partition_point(|entry| entry.hash < hash)..].iter();
+        let entries = entries.take_while(move |entry| entry.hash == hash);
+        entries.flat_map(move |entry| {
+            let mut keys = LookupKeys::new(&analysis);
+            let (typed_phrases, phrases) = self.rules[entry.rule as usize].sides();
+            let applies = keys.of(&typed_phrases[entry.position as usize]) == key;
+            let phrases = if applies { phrases } else { &[] };
+            let synonyms = phrases.iter().map(move |phrase| {
+                let terms = (keys.of(phrase) != key).then(|| analyze_words(&analysis, phrase));
+                terms.filter(|terms| !terms.is_empty())
+            });
+            std::iter::once(None).chain(synonyms)
+        })
     }
 }
 
-fn analyses(schema: &NamespaceSchema) -> BTreeSet<Analysis> {
-    let attributes = schema.attributes.values();
-    let full_texts = attributes.filter_map(|attribute| attribute.full_text);
-    full_texts.map(|full_text| full_text.analysis).collect()
+fn without_repeats<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    let items = items.into_iter();
+    items.filter(|item| seen.insert(item.clone())).collect()
 }
 
 fn analyze_words(analysis: &Analysis, phrase: &str) -> QueryTokens {
@@ -173,21 +266,28 @@ fn analyze_words(analysis: &Analysis, phrase: &str) -> QueryTokens {
     analyze_query(analysis, &texts, false)
 }
 
-/// The form in which typed words and those of a rule are compared. That of a phrase is those of its words, joined.
+/// Makes the keys by which typed words and those of a rule are compared. That of a phrase is those of its words, joined.
 ///
 /// Stop words and symbols are kept, so that `vitamin a` is not `vitamin`, and `C++` not `C#`.
-pub(super) fn lookup_key(analysis: &Analysis, phrase: &str) -> String {
-    let analysis = Analysis {
-        remove_stopwords: false,
-        ..*analysis
-    };
-    let mut key = String::new();
-    for word in phrase.split_whitespace() {
-        for (_, token) in analyze_query(&analysis, &[&fold(word)], false).tokens {
-            key.push(' ');
-            key.push_str(&token);
-        }
-        key.extend(word.chars().filter(|letter| SYMBOLS.contains(letter)));
+pub(super) struct LookupKeys(Analyzer);
+
+impl LookupKeys {
+    pub(super) fn new(analysis: &Analysis) -> Self {
+        Self(Analyzer::new(&Analysis {
+            remove_stopwords: false,
+            ..*analysis
+        }))
     }
-    key
+
+    pub(super) fn of(&mut self, phrase: &str) -> String {
+        let mut key = String::new();
+        for word in phrase.split_whitespace() {
+            self.0.each_token(&fold(word), &mut |token| {
+                key.push(' ');
+                key.push_str(token);
+            });
+            key.extend(word.chars().filter(|letter| SYMBOLS.contains(letter)));
+        }
+        key
+    }
 }

@@ -20,7 +20,7 @@ use crate::query::reply::{Change, ComputedValue, QueryResponse, Row, SubqueryRes
 use crate::query::request::{
     AsOf, Include, LimitPer, Paging, Query, QueryRequest, RankBy, Subquery,
 };
-use crate::read::bind::bind_all;
+use crate::read::bind::bind_off_loop;
 use crate::read::scan::policy;
 use crate::read::view::run_view;
 use crate::rows::raw;
@@ -62,8 +62,13 @@ pub(in crate::read) async fn run(
         },
     };
     let visible_schema = |view: &View| policy::visible_schema(request, &view.schema);
-    bind_all(&plain_request, &visible_schema(new))?;
-    let query_view = earlier_view(&namespace.name, &only_ids(plain_request.clone()), old, new)?;
+    bind_off_loop(
+        &plain_request,
+        &visible_schema(new),
+        &namespace.shared.compute,
+    )
+    .await?;
+    let query_view = earlier_view(namespace, &only_ids(plain_request.clone()), old, new).await?;
     // The next request takes what had expired by the writer's clock for reported, even if this node's is behind.
     let now = namespace.shared.clock.now().max(new.state.written_at);
     let side = |view: &Arc<View>, time| {
@@ -128,12 +133,13 @@ pub(in crate::read) fn start_over_error(name: &NamespaceName, reason: &str) -> E
 }
 
 /// Chooses the view on which to find the earlier result. Attributes that did not exist yet count as missing values.
-fn earlier_view(
-    name: &NamespaceName,
+async fn earlier_view(
+    namespace: &Namespace,
     request: &QueryRequest,
     old: &Arc<View>,
     new: &View,
 ) -> Result<Option<Arc<View>>> {
+    let name = &namespace.name;
     // The policy never gets a completed schema, under which it could show documents that it hid.
     let hides_all =
         policy_filter(request).is_some_and(|filter| filter::bind(filter, &old.schema).is_err());
@@ -147,13 +153,18 @@ fn earlier_view(
         ));
     }
     let bind = |schema: &Arc<NamespaceSchema>| {
-        bind_all(request, &policy::visible_schema(request, schema)).map(drop)
+        let schema = policy::visible_schema(request, schema);
+        async move {
+            bind_off_loop(request, &schema, &namespace.shared.compute)
+                .await
+                .map(drop)
+        }
     };
-    if bind(&old.schema).is_ok() {
+    if bind(&old.schema).await.is_ok() {
         return Ok(Some(Arc::clone(old)));
     }
     let schema = Arc::new(complete_schema(&old.schema, &new.schema));
-    bind(&schema).map_err(|error| {
+    bind(&schema).await.map_err(|error| {
         let reason = format!(
             "the query does not fit the schema at `since` ({})",
             error.message()

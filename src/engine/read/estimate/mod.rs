@@ -3,6 +3,7 @@
 //! The model replays the reads of a query on each segment's layout. Rows, terms and clusters, which only the data could name, get
 //! pseudo-random stand-ins. Read `model.rs` for the steps of a query, then `trace.rs` for their requests.
 
+mod late_interaction;
 mod model;
 mod trace;
 mod vector_index;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use self::model::SegmentModel;
 use self::trace::{Stage, Trace};
 use self::vector_index::IndexReads;
-use super::bind::{BoundSubquery, PreparedSubquery, bind_all};
+use super::bind::{BoundSubquery, PreparedSubquery, bind_off_loop};
 use super::scan::policy;
 use super::scan::selectivity::{Matches, count_matches};
 use super::source::Source;
@@ -127,7 +128,8 @@ pub(crate) async fn estimate(
     if view.state.life != Lifecycle::Live {
         return Err(not_found(&namespace.name));
     }
-    let subqueries = bind_all(request, &policy::visible_schema(request, &view.schema))?;
+    let schema = policy::visible_schema(request, &view.schema);
+    let subqueries = bind_off_loop(request, &schema, &shared.compute).await?;
     let counts = count_all(namespace, &view, &subqueries, basis).await;
     let is_remote = shared.bucket.kind() == StoreKind::Http;
     let prefetch = Prefetch::for_request(request, &view.schema);
@@ -281,8 +283,11 @@ impl Replay {
                 .iter()
                 .map(|facet| BoundSubquery::Totals(Arc::clone(facet)))
                 .collect::<Vec<_>>();
-            for subquery in [&prepared.bound].into_iter().chain(&facets) {
-                replay.add(view, subquery, *count, &mut models, scale);
+            let n_matches = replay.add(view, &prepared.bound, *count, &mut models, scale);
+            replay.work.vectors +=
+                late_interaction::n_distances(view, &view.schema, prepared, n_matches);
+            for facet in &facets {
+                replay.add(view, facet, *count, &mut models, scale);
             }
         }
         let scaled_sum = |count: fn(&Trace<'_>) -> u64| {
@@ -327,6 +332,7 @@ impl Replay {
         plan
     }
 
+    /// Adds the work of a subquery, and returns the number of its matches.
     fn add(
         &mut self,
         view: &View,
@@ -334,7 +340,7 @@ impl Replay {
         count: Option<Matches>,
         models: &mut [SegmentModel<'_>],
         scale: f64,
-    ) {
+    ) -> f64 {
         let mut matching_rows: Vec<f64> = models
             .iter()
             .map(|model| model.matching(subquery.filter()))
@@ -389,5 +395,6 @@ impl Replay {
             }
             _ => self.scanned_rows += total_matching as u64,
         }
+        total_matching
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use tantivy_query_grammar::{Occur, UserInputAst, UserInputLeaf};
 
-use self::synonyms::{Neighbours, SYNONYM_BUDGET};
+use self::synonyms::{Neighbours, RULE_PHRASE_BUDGET, SYNONYM_BUDGET};
 use super::clause::{Clause, Group};
 use super::condition::Column;
 use super::leaf::{
@@ -17,15 +17,17 @@ use super::tiers::{PlainWord, Tiers};
 use super::typos::{Correction, Word};
 use super::variants::{Compound, TypedWord};
 use super::{Interpretation, SearchBox, SearchField, StoredSpellings, Translation, syntax};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::filter;
 use crate::query::order::not_found;
 use crate::text::analyze_query;
 use crate::types::filter::{Filter, TermRange};
-use crate::types::{Analysis, NamespaceSchema, system};
+use crate::types::{Analysis, NamespaceSchema, limits, system};
 
 /// The work that one search may cause, in terms looked up.
 const TERM_BUDGET: usize = 4_096;
+/// The times that a search may analyze a word in a field and find no term, as for a stop word.
+const EMPTY_WORD_BUDGET: usize = 4 * TERM_BUDGET;
 /// The cost of a phrase, prefix, boost or pattern, each of which needs a pass of its own.
 const PASS_COST: usize = 32;
 /// The range of boosts. A match needs a positive, finite score.
@@ -47,12 +49,14 @@ struct Resolver<'a> {
     fields: &'a [SearchField],
     spellings: &'a StoredSpellings,
     budget: usize,
+    n_empty_words: usize,
     words: Vec<Word>,
     typed_words: Vec<TypedWord>,
     /// The next word, written together with its neighbours.
     compounds: Vec<Compound>,
     neighbours: Neighbours,
     synonym_budget: usize,
+    rule_phrase_budget: usize,
     /// The keys by which words were looked up in the thesaurus.
     synonym_keys: BTreeMap<(Analysis, String), String>,
     /// The words of the root; `None` if it has other operands that score.
@@ -73,11 +77,13 @@ pub(super) fn resolve(
         fields,
         spellings,
         budget: TERM_BUDGET,
+        n_empty_words: 0,
         words: Vec::new(),
         typed_words: Vec::new(),
         compounds: Vec::new(),
         neighbours: Neighbours::default(),
         synonym_budget: SYNONYM_BUDGET,
+        rule_phrase_budget: RULE_PHRASE_BUDGET,
         synonym_keys: BTreeMap::new(),
         plain_words: Some(Vec::new()),
         conditions: None,
@@ -122,6 +128,7 @@ pub(super) fn resolve(
     Ok(Translation {
         root,
         conditions: resolver.conditions,
+        is_by_meaning: false,
         words: resolver.words,
         typed_words: resolver.typed_words,
         tiers: (resolver.plain_words).and_then(|words| Tiers::new(words, fields)),
@@ -130,6 +137,14 @@ pub(super) fn resolve(
 }
 
 fn default_fields(search: &SearchBox, schema: &NamespaceSchema) -> Result<Vec<SearchField>> {
+    // One more for `id`.
+    let max_fields = limits::ATTRIBUTES_MAX + 1;
+    if search.fields.len() > max_fields {
+        return Err(Error::invalid(format!(
+            "`search.fields`: expected at most {max_fields}, found {}: name each attribute once",
+            search.fields.len()
+        )));
+    }
     if let Some(unknown) = search
         .fields
         .iter()
@@ -447,6 +462,12 @@ impl Resolver<'_> {
             (None, None) => format!("`{name}` has no values to compare"),
         };
         self.warn_no_match(&format!("`{label}` matches nothing: {problem}"))
+    }
+
+    fn warn_once(&mut self, warning: &str) {
+        if !self.warnings.iter().any(|known| known == warning) {
+            self.warnings.push(warning.to_owned());
+        }
     }
 
     fn warn_no_match(&mut self, warning: &str) -> Clause {

@@ -3,13 +3,16 @@
 use super::{PASS_COST, Resolver};
 use crate::query::search::SearchField;
 use crate::query::search::clause::Clause;
-use crate::query::search::synonyms::{PHRASE_WORDS_MAX, lookup_key};
+use crate::query::search::synonyms::{LookupKeys, PHRASE_WORDS_MAX, Thesaurus};
 use crate::text::{QueryTokens, analyze_query};
 use crate::types::Analysis;
 
 /// The work that the synonyms of one search may cause, in terms looked up. It is apart from that of the typed words, so that
 /// none of those is dropped for a synonym.
 pub(super) const SYNONYM_BUDGET: usize = 2_048;
+/// The phrases of rules that one search may look at. Those that add nothing count too: they take as long.
+pub(super) const RULE_PHRASE_BUDGET: usize = 4 * SYNONYM_BUDGET;
+const TOO_MANY_WARNING: &str = "some synonyms were left out: the words have too many";
 /// The factor on the score of a synonym.
 const WEIGHT: f64 = 0.5;
 
@@ -47,16 +50,22 @@ impl Resolver<'_> {
         neighbours: &Neighbours,
     ) -> Vec<Clause> {
         let mut clauses = Vec::new();
+        let Some(thesaurus) = self.spellings.thesaurus.as_deref() else {
+            return clauses;
+        };
         for field in fields {
             let Some(analysis) = self.analysis(&field.attribute) else {
                 continue;
             };
-            for (terms, n_words) in self.find_synonyms(analysis, word, neighbours) {
+            if !thesaurus.serves(&analysis) {
+                self.warn_once("some attributes were searched without synonyms: the rules are too large for so many different settings of `full_text_search`");
+                continue;
+            }
+            for (terms, n_words) in self.find_synonyms(thesaurus, analysis, word, neighbours) {
                 let is_phrase = terms.tokens.len() > 1;
                 let cost = if is_phrase { PASS_COST } else { 1 };
                 let Some(budget_left) = self.synonym_budget.checked_sub(cost) else {
-                    let warning = "some synonyms were left out: the words have too many";
-                    self.warnings.push(warning.to_owned());
+                    self.warn_once(TOO_MANY_WARNING);
                     self.synonym_budget = 0;
                     return clauses;
                 };
@@ -78,16 +87,15 @@ impl Resolver<'_> {
     /// The synonyms of the phrases around a word, each with the number of typed words that it stands for.
     fn find_synonyms(
         &mut self,
+        thesaurus: &Thesaurus,
         analysis: Analysis,
         word: &str,
         neighbours: &Neighbours,
     ) -> Vec<(QueryTokens, u32)> {
-        let Some(thesaurus) = self.spellings.thesaurus.as_deref() else {
-            return Vec::new();
-        };
         let mut key_of = |word: &str| {
             let key = self.synonym_keys.entry((analysis, word.to_owned()));
-            key.or_insert_with(|| lookup_key(&analysis, word)).clone()
+            key.or_insert_with(|| LookupKeys::new(&analysis).of(word))
+                .clone()
         };
         let words_before = neighbours.before.iter().rev().map(String::as_str);
         let words_after = neighbours.after.iter().map(String::as_str);
@@ -109,7 +117,14 @@ impl Resolver<'_> {
                     if synonyms.len() > self.synonym_budget {
                         return synonyms;
                     }
-                    if synonyms.iter().all(|(known, _)| *known != terms) {
+                    if self.rule_phrase_budget == 0 {
+                        self.warn_once(TOO_MANY_WARNING);
+                        return synonyms;
+                    }
+                    self.rule_phrase_budget -= 1;
+                    if let Some(terms) = terms
+                        && synonyms.iter().all(|(known, _)| *known != terms)
+                    {
                         synonyms.push((terms, n_words));
                     }
                 }

@@ -1,6 +1,7 @@
 //! Resolves words and phrases to terms, with their variants, synonyms and corrections.
 
-use super::{Context, PASS_COST, Resolver};
+use super::{Context, EMPTY_WORD_BUDGET, PASS_COST, Resolver};
+use crate::error::cancellation::checkpoint;
 use crate::filter;
 use crate::query::search::SearchField;
 use crate::query::search::clause::Clause;
@@ -28,6 +29,10 @@ impl Resolver<'_> {
                     .to_owned(),
             );
             return Some(Clause::match_none());
+        }
+        checkpoint();
+        if self.budget == 0 {
+            return None;
         }
         let (mut clauses, mut analyses) = (Vec::new(), Vec::new());
         for SearchField { attribute, weight } in fields {
@@ -114,6 +119,9 @@ impl Resolver<'_> {
 
     /// Whether an unfinished word may become one that some default attribute does not index.
     pub(super) fn may_become_stop_word(&self, literal: Literal<'_>) -> bool {
+        if !literal.is_prefix || self.budget == 0 {
+            return false;
+        }
         let analyses = self
             .fields
             .iter()
@@ -122,10 +130,9 @@ impl Resolver<'_> {
             .filter(|analysis| analysis.remove_stopwords)
             .collect();
         analyses.dedup();
-        literal.is_prefix
-            && analyses
-                .iter()
-                .any(|analysis| begins_stop_word(analysis, literal.text))
+        analyses
+            .iter()
+            .any(|analysis| begins_stop_word(analysis, literal.text))
     }
 
     /// The terms that replace a misspelled word. Each suggestion weighs a quarter of the one before, since a rarer term scores more.
@@ -179,6 +186,10 @@ impl Resolver<'_> {
             .or(is_compound.then_some(0))
             .filter(|_| n_terms > 1);
         let is_costly = slop.is_some() || prefix_tokens.is_some() || !context.is_optional;
+        self.n_empty_words += usize::from(n_terms == 0);
+        if self.n_empty_words > EMPTY_WORD_BUDGET {
+            self.spend_budget(usize::MAX)?;
+        }
         self.spend_budget(n_terms + if is_costly { PASS_COST } else { 0 })?;
         let clause = |terms: QueryTokens| Clause::Text {
             attribute: attribute.to_owned(),
@@ -202,6 +213,7 @@ impl Resolver<'_> {
 
 /// Whether a text is a single letter, a stop word, or one or two letters short of one. The analyzer does not list them.
 fn begins_stop_word(analysis: &Analysis, text: &str) -> bool {
+    checkpoint();
     let n_letters = text.chars().count();
     if n_letters > STOP_WORD_LETTERS_MAX
         || !text.chars().all(char::is_alphabetic)
