@@ -20,6 +20,7 @@ mod payload;
 mod peers;
 mod queries;
 mod records;
+mod response;
 mod tenant;
 #[cfg(test)]
 mod tests;

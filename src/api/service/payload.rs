@@ -69,9 +69,9 @@ pub struct Reservation {
 }
 
 /// A response body that holds a memory permit until it is sent.
-struct ChargedResponse {
-    bytes: Vec<u8>,
-    _permit: Permit,
+pub(super) struct ChargedResponse {
+    pub(super) bytes: Vec<u8>,
+    pub(super) _permits: Vec<Permit>,
 }
 
 impl AsRef<[u8]> for ChargedResponse {
@@ -90,7 +90,7 @@ pub(super) fn charge_response(
     let permit = budget().try_reserve(bytes.len() as u64, 0)?;
     Ok(Bytes::from_owner(ChargedResponse {
         bytes,
-        _permit: permit,
+        _permits: vec![permit],
     }))
 }
 

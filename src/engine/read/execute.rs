@@ -12,19 +12,53 @@ use super::shards::root;
 use super::source::Source;
 use super::{explain, recall, search_box};
 use crate::boxed;
-use crate::error::Result;
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::namespace::Namespace;
 use crate::query::facets::{self, Facet, FacetCounts};
-use crate::query::reply::{Row, SearchReport, SubqueryResult};
+use crate::query::reply::{QueryResponse, Row, SearchReport, SubqueryResult};
 use crate::query::request::{Query, QueryRequest, Subquery};
 use crate::query::{self, late_interaction, search::SearchQuery};
 use crate::telemetry::Span;
+use crate::types::limits::FURTHER_RESULT_BYTES_MAX;
 
 /// Subqueries of a request, and facets of a subquery, that run concurrently. Bounds memory, as each scans segments.
 const SUBQUERY_CONCURRENCY: usize = 2;
 const FACET_CONCURRENCY: usize = 4;
 
 type ReportedOutput = SubqueryOutput<(SubqueryResult, SearchReport)>;
+
+/// The memory of the results of a request's subqueries so far.
+#[derive(Default)]
+struct ResultSize {
+    total_bytes: u64,
+    largest_bytes: u64,
+}
+
+impl ResultSize {
+    /// Counts a result. Errors: `TooLarge`.
+    fn admit(&mut self, output: ReportedOutput) -> Result<ReportedOutput> {
+        let output = output.map(|(result, report)| {
+            let mut response = QueryResponse {
+                found: vec![result],
+                reports: vec![report],
+                ..QueryResponse::default()
+            };
+            let bytes = response.memory_bytes();
+            self.total_bytes += bytes;
+            self.largest_bytes = self.largest_bytes.max(bytes);
+            (response.found.remove(0), response.reports.remove(0))
+        });
+        let further_bytes = self.total_bytes - self.largest_bytes;
+        if further_bytes > FURTHER_RESULT_BYTES_MAX {
+            let message = format!(
+                "the results of `queries` are too large: expected at most {FURTHER_RESULT_BYTES_MAX} bytes besides the largest, found at least {further_bytes}: ask for fewer rows or attributes, or send the queries apart"
+            );
+            return Err(Error::new(ErrorKind::TooLarge, Code::TooLarge, message)
+                .with_fact(Fact::Limit(FURTHER_RESULT_BYTES_MAX)));
+        }
+        Ok(output)
+    }
+}
 
 /// Runs the subqueries of a request with bounded concurrency. Errors: as for a query. Cancel safe.
 pub(super) async fn run(
@@ -42,8 +76,10 @@ pub(super) async fn run(
             let outputs: Vec<_> = subqueries
                 .map(|(subquery, prepared)| run_prepared(namespace, source, subquery, prepared))
                 .collect();
+            let mut size = ResultSize::default();
             stream::iter(outputs)
                 .buffered(SUBQUERY_CONCURRENCY)
+                .map(|output| size.admit(output?))
                 .try_collect()
                 .await?
         }

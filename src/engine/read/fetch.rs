@@ -8,7 +8,8 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::source::{RowAddress, Source};
 use crate::boxed;
-use crate::error::{Error, Result};
+use crate::error::cancellation::checkpoint;
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::filter::{Columns, RowMask};
 use crate::namespace::{Namespace, SEGMENT_CONCURRENCY, View, with_segment_context};
 use crate::query::bind::BoundQuery;
@@ -18,6 +19,8 @@ use crate::rows;
 use crate::runtime::Permit;
 use crate::segment::{SegmentBatch, SegmentReader};
 use crate::store::cache::Purpose;
+use crate::text::Fragment;
+use crate::types::limits::HIGHLIGHT_BYTES_MAX;
 use crate::types::{AttrId, DocId, Value};
 
 /// Maximum result rows that are sized individually.
@@ -25,6 +28,11 @@ const SIZED_ROWS_MAX: usize = 64;
 
 /// Smaller fetches reserve no memory: query permits already bound them.
 const RESERVED_BYTES_MIN: u64 = 1 << 20;
+
+/// The list elements that a result may have: so many, and one more for each so many stored bytes, which lists of numbers keep to.
+/// A stored bit or a few bytes become a whole value.
+const FREE_LIST_ELEMENTS: u64 = 4 << 20;
+const STORED_BYTES_PER_ELEMENT: u64 = 8;
 
 /// A result row: its address, id and distance.
 #[derive(Debug, Clone)]
@@ -280,7 +288,9 @@ fn build_rows(
     let mut rows = Vec::with_capacity(winners.len());
     // Per source batch: the index of each winner and its offset in the batch.
     let mut positions: BTreeMap<(bool, usize), Vec<(usize, u32)>> = BTreeMap::new();
+    let mut lists = ListSize::default();
     for (winner_index, winner) in winners.iter().enumerate() {
+        checkpoint();
         let attributes = match winner.address {
             _ if query.is_bare() => Vec::new(),
             RowAddress::Tail { chunk, row } => {
@@ -289,7 +299,13 @@ fn build_rows(
                     .entry((true, chunk))
                     .or_default()
                     .push((winner_index, row as u32));
-                included_attributes(source, query, source.tail.chunks[chunk].rows(), row)
+                included_attributes(
+                    source,
+                    query,
+                    source.tail.chunks[chunk].rows(),
+                    row,
+                    &mut lists,
+                )?
             }
             RowAddress::Segment { segment, row } => {
                 let (batch_index, row) = fetched_rows.batch_position(segment, row)?;
@@ -297,7 +313,13 @@ fn build_rows(
                     .entry((false, batch_index))
                     .or_default()
                     .push((winner_index, row as u32));
-                included_attributes(source, query, &fetched_rows.batches[batch_index], row)
+                included_attributes(
+                    source,
+                    query,
+                    &fetched_rows.batches[batch_index],
+                    row,
+                    &mut lists,
+                )?
             }
         };
         rows.push(Row {
@@ -319,6 +341,7 @@ fn build_rows(
     if query.compute.is_empty() {
         return Ok(rows);
     }
+    let mut highlight_bytes = 0;
     for ((in_tail, number), positions) in positions {
         let chosen_rows: Vec<u32> = positions.iter().map(|(_, row)| *row).collect();
         let batch = if in_tail {
@@ -334,13 +357,16 @@ fn build_rows(
             batch = texts.with_scores(&addresses.collect::<Vec<_>>(), &batch)?;
         }
         for (name, compute) in &query.compute {
-            let values = match (compute, &source.texts) {
+            checkpoint();
+            let values: Vec<_> = match (compute, &source.texts) {
                 (BoundCompute::Highlight { .. }, Some(texts)) => texts.highlight(compute, &batch),
                 _ => {
                     let scores = compute.eval(&batch).into_iter();
                     scores.map(|score| score.map(ComputedValue::Dist)).collect()
                 }
             };
+            highlight_bytes += values.iter().flatten().map(fragment_bytes).sum::<usize>();
+            check_highlight_size(highlight_bytes)?;
             for ((winner_index, _), value) in positions.iter().zip(values) {
                 rows[*winner_index]
                     .computed
@@ -349,6 +375,28 @@ fn build_rows(
         }
     }
     Ok(rows)
+}
+
+fn fragment_bytes(value: &ComputedValue) -> usize {
+    let ComputedValue::Fragments(fragments) = value else {
+        return 0;
+    };
+    let bytes = |fragment: &Fragment| {
+        let matches = fragment.place.as_ref().map(|place| &place.matches[..]);
+        size_of::<Fragment>() + fragment.text.len() + matches.map_or(0, size_of_val)
+    };
+    fragments.iter().map(bytes).sum()
+}
+
+fn check_highlight_size(n_bytes: usize) -> Result<()> {
+    if n_bytes <= HIGHLIGHT_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "the highlights are too large: expected at most {HIGHLIGHT_BYTES_MAX} bytes, found at least {n_bytes}: ask for fewer rows or highlights, or for shorter fragments"
+    );
+    Err(Error::new(ErrorKind::TooLarge, Code::TooLarge, message)
+        .with_fact(Fact::Limit(HIGHLIGHT_BYTES_MAX as u64)))
 }
 
 /// Explains a row's rank. The query-level fields are filled in later.
@@ -365,18 +413,54 @@ fn explanation(source: &Source, rank: usize, winner: &Winner) -> Result<Explanat
     })
 }
 
+/// The list elements of a result so far, and the stored bytes of the rows that have them.
+#[derive(Default)]
+struct ListSize {
+    n_elements: u64,
+    stored_bytes: u64,
+}
+
+impl ListSize {
+    fn check(&self) -> Result<()> {
+        let max_elements = FREE_LIST_ELEMENTS + self.stored_bytes / STORED_BYTES_PER_ELEMENT;
+        if self.n_elements <= max_elements {
+            return Ok(());
+        }
+        let message = format!(
+            "the lists of the result are too long: expected at most {max_elements} elements, found at least {}: ask for fewer rows or attributes",
+            self.n_elements
+        );
+        Err(Error::new(ErrorKind::TooLarge, Code::TooLarge, message))
+    }
+}
+
 fn included_attributes(
     source: &Source,
     query: &BoundQuery,
     batch: &RecordBatch,
     row: usize,
-) -> Vec<(Arc<str>, Value)> {
-    let values = query.include.iter().map(|(name, attr)| {
+    lists: &mut ListSize,
+) -> Result<Vec<(Arc<str>, Value)>> {
+    let mut attributes = Vec::new();
+    let mut is_sized = false;
+    for (name, attr) in query.include.iter() {
         let mut value = rows::value_at(batch, *attr, row);
         source.schema.decode(name, &mut value);
-        (Arc::clone(name), value)
-    });
-    values.filter(|(_, value)| *value != Value::Null).collect()
+        if let Value::Array(elements) = &value {
+            if !std::mem::replace(&mut is_sized, true) {
+                lists.stored_bytes += rows::row_bytes(batch, row);
+            }
+            lists.n_elements += elements.len() as u64;
+            // A single document can always be read.
+            if query.limit > 1 {
+                lists.check()?;
+            }
+        }
+        if value != Value::Null {
+            attributes.push((Arc::clone(name), value));
+        }
+    }
+    Ok(attributes)
 }
 
 /// Looks up documents by id in the segments of a view, reading `attrs`. Errors: from the readers. Cancel safe.

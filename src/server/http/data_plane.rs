@@ -16,14 +16,14 @@ use elacsym_api::wire::query::body::parse_query;
 use elacsym_api::wire::query::estimate::EstimateReply;
 use elacsym_api::wire::query::export::Export;
 use elacsym_api::wire::query::recall::{encode_recall, parse_recall};
-use elacsym_api::wire::query::reply::{PlanReply, encode_query};
+use elacsym_api::wire::query::reply::PlanReply;
 use elacsym_api::wire::query::stream::{Delimiters, encode_stream};
 use elacsym_api::wire::status::{Status, WarmReply};
 use elacsym_api::wire::write::body::{WriteBody, parse_creation, parse_write};
 use elacsym_api::wire::write::reply::encode_write;
 use elacsym_api::{Caller, Payload, Tenant};
 
-use super::body::{charged_json, json_bytes};
+use super::body::json_bytes;
 use super::error::Reply;
 use super::extract::{StartTime, idempotency_text};
 use super::operations::Preferences;
@@ -110,10 +110,8 @@ pub(super) async fn query(
         let messages = encode_stream(&response, body.format, elapsed_ms, Delimiters::EVENTS)?;
         return Ok(stream::events(tenant.caller(), messages)?);
     }
-    charged_json(
-        tenant.caller(),
-        encode_query(&response, body.format, elapsed_ms)?,
-    )
+    let json = tenant.encode_response(response, body.format, elapsed_ms);
+    Ok(json_bytes(json.await?))
 }
 
 /// `POST /v1/namespaces/{ns}/query/estimate`.

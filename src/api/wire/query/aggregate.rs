@@ -138,6 +138,14 @@ impl GroupKeys {
                 return Err(invalid(GROUP_BY, message));
             }
         }
+        let longest_label = labels.iter().map(|label| label.len()).max().unwrap_or(0);
+        if !self.0.is_empty() && longest_label > limits::LABEL_BYTES_MAX {
+            let message = format!(
+                "expected labels of at most {} bytes, found one of {longest_label}",
+                limits::LABEL_BYTES_MAX
+            );
+            return Err(invalid(GROUP_BY, message));
+        }
         Ok(self.0)
     }
 }

@@ -105,6 +105,18 @@ impl BoundRecall {
     }
 }
 
+/// Checks the size of a ground truth, which has the vector of each row of each search.
+fn check_truth_size(n_rows: u64, dims: usize) -> Result<()> {
+    let row_bytes = (size_of::<Row>() + dims * size_of::<f32>()) as u64;
+    let max_rows = limits::FURTHER_RESULT_BYTES_MAX / row_bytes;
+    if n_rows > max_rows {
+        return Err(Error::invalid(format!(
+            "`num` times `top_k`: expected at most {max_rows} with `include_ground_truth`, found {n_rows}"
+        )));
+    }
+    Ok(())
+}
+
 /// Runs the searches sequentially. Errors: as for a query. Cancel safe.
 #[boxed]
 pub(in crate::read) async fn run(
@@ -115,6 +127,11 @@ pub(in crate::read) async fn run(
         Some(vector) => vec![vector.clone()],
         None => sample_vectors(source, measurement).await?,
     };
+    if measurement.with_truth {
+        let n_rows = source.live_rows().min(measurement.top_k as u64);
+        let dims = vectors.first().map_or(0, Vec::len);
+        check_truth_size(vectors.len() as u64 * n_rows, dims)?;
+    }
     let mut stats = ScanStats::default();
     let mut report = RecallReport {
         recall: 0.0,

@@ -1,0 +1,49 @@
+//! The JSON of a query's response, within the memory budget.
+
+use bytes::Bytes;
+
+use super::action::Action;
+use super::payload::ChargedResponse;
+use super::tenant::Tenant;
+use crate::error::{Error, Result};
+use crate::query::reply::QueryResponse;
+use crate::runtime::Meter;
+use crate::runtime::meter::MeteredBuffer;
+use crate::wire::query::body::ResponseFormat;
+use crate::wire::query::reply::{QueryReply, encode_query};
+
+/// Largest result, in memory, that is encoded on the event loop and charged afterwards.
+const INLINE_RESULT_BYTES_MAX: u64 = 512 << 10;
+
+impl Tenant {
+    /// Encodes the response to a query as JSON, which is charged to the memory budget until it is sent.
+    ///
+    /// The text may be many times the result, so that of a large one is charged as it grows, on the compute pool. Errors: `TooLarge` or
+    /// `Unavailable` from the budget. Cancel safe.
+    pub async fn encode_response(
+        &self,
+        response: QueryResponse,
+        format: ResponseFormat,
+        elapsed_ms: u64,
+    ) -> Result<Bytes> {
+        let caller = self.caller();
+        if response.memory_bytes() <= INLINE_RESULT_BYTES_MAX {
+            return caller.charge_response(encode_query(&response, format, elapsed_ms)?);
+        }
+        let meter = Meter::new(caller.budget(), 0, u64::MAX);
+        let encode = move || {
+            let reply = QueryReply::new(&response, format, elapsed_ms, true);
+            let bytes = MeteredBuffer::fill(&meter, |text| {
+                serde_json::to_writer(text, &reply).map_err(|error| {
+                    Error::internal("cannot encode the response").with_source(error)
+                })
+            })?;
+            Ok(Bytes::from_owner(ChargedResponse {
+                bytes,
+                _permits: meter.into_permits(),
+            }))
+        };
+        let compute = &caller.service().parts().compute;
+        self.perform(Action::Read, compute.run(encode)).await?
+    }
+}
