@@ -6,8 +6,12 @@ use serde_json::json;
 use crate::{BODY_BYTES_MAX, app, request, send};
 
 #[cfg(target_os = "linux")]
+mod bystander;
+#[cfg(target_os = "linux")]
 mod capped;
 mod files;
+#[cfg(target_os = "linux")]
+mod grpc;
 mod pieces;
 mod shares;
 

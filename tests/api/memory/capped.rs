@@ -13,11 +13,12 @@ use super::files::{all, zstd_run};
 /// Time after which a missing answer fails the test instead of blocking it.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// A bound on the resident memory of the process: three quarters of the default budget for bodies.
-const PEAK_KIB_MAX: u64 = 768 << 10;
+pub(super) const PEAK_KIB_MAX: u64 = 768 << 10;
 
-struct Server {
-    child: Child,
+pub(super) struct Server {
+    pub(super) child: Child,
     address: String,
+    pub(super) grpc_address: String,
     _folder: TempDir,
 }
 
@@ -30,6 +31,11 @@ impl Drop for Server {
 
 impl Server {
     fn start() -> Self {
+        Self::with_settings(&[])
+    }
+
+    /// Starts with these variables in the environment.
+    pub(super) fn with_settings(settings: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let mut child = Command::new("/bin/sh")
             // Unlike `-v`, this leaves out the address space that allocators set aside for each core.
@@ -43,28 +49,30 @@ impl Server {
                 "serve",
                 "--listen",
                 "127.0.0.1:0",
+                "--grpc-port",
+                "0",
                 "--storage-url",
                 "memory://",
             ])
             .env_clear()
+            .envs(settings.iter().copied())
             .env("TMPDIR", folder.path())
             .current_dir(folder.path())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
             .expect("it starts");
-        let mut line = String::new();
-        BufReader::new(child.stdout.as_mut().expect("piped"))
-            .read_line(&mut line)
-            .expect("a line");
-        let address = line
-            .trim_end()
-            .strip_prefix("listening on http://")
-            .expect(&line)
-            .to_owned();
+        let mut lines = BufReader::new(child.stdout.as_mut().expect("piped")).lines();
+        let mut announced = |prefix: &str| {
+            let mut lines = lines.by_ref().map_while(Result::ok);
+            let address = lines.find_map(|line| line.strip_prefix(prefix).map(str::to_owned));
+            address.expect(prefix)
+        };
+        let (address, grpc_address) = (announced("listening on http://"), announced("gRPC on "));
         let server = Self {
             child,
             address,
+            grpc_address,
             _folder: folder,
         };
         server.ok("/v2/namespaces/other", json!({"upsert_rows": [{"id": 1}]}));
@@ -73,10 +81,21 @@ impl Server {
 
     /// Sends the head of a request that announces `length` bytes, and then `body`.
     fn open(&self, path: &str, headers: &str, length: usize, body: &[u8]) -> BufReader<TcpStream> {
+        self.send(&format!("POST {path}"), headers, length, body)
+    }
+
+    /// Like `open`, for a method and a path.
+    pub(super) fn send(
+        &self,
+        route: &str,
+        headers: &str,
+        length: usize,
+        body: &[u8],
+    ) -> BufReader<TcpStream> {
         let mut socket = TcpStream::connect(&self.address).expect("the server runs");
         socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         let head = format!(
-            "POST {path} HTTP/1.1\r\nHost: {}\r\nContent-Length: {length}\r\n{headers}\r\n",
+            "{route} HTTP/1.1\r\nHost: {}\r\nContent-Length: {length}\r\n{headers}\r\n",
             self.address
         );
         // A refusal may come before the end of the body.
@@ -84,7 +103,7 @@ impl Server {
         BufReader::new(socket)
     }
 
-    fn ok(&self, path: &str, body: Value) -> Value {
+    pub(super) fn ok(&self, path: &str, body: Value) -> Value {
         let body = body.to_string();
         let (status, text) = answer(&mut self.open(path, "", body.len(), body.as_bytes()));
         assert_eq!(status, 200, "{path}: {text}");
@@ -92,7 +111,7 @@ impl Server {
     }
 
     /// Creates a tenant on the free tier, and returns the header with its key.
-    fn tenant(&self, name: &str, role: &str) -> String {
+    pub(super) fn tenant(&self, name: &str, role: &str) -> String {
         self.ok(
             "/v1/admin/namespaces",
             json!({"id": name, "quotas": {"tier": "free"}}),
@@ -115,7 +134,7 @@ impl Server {
         assert_eq!(found["rows"], json!([{"id": 1}]));
     }
 
-    fn peak_kib(&self) -> u64 {
+    pub(super) fn peak_kib(&self) -> u64 {
         let status =
             std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("a status");
         let line = status
@@ -151,7 +170,7 @@ impl Server {
 }
 
 /// The status and body of the next response; status 0 if the connection breaks.
-fn answer(socket: &mut BufReader<TcpStream>) -> (u16, String) {
+pub(super) fn answer(socket: &mut BufReader<TcpStream>) -> (u16, String) {
     let lines = socket.by_ref().lines().map_while(Result::ok);
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
     let status = head
