@@ -12,7 +12,7 @@ use super::Engine;
 use crate::boxed;
 use crate::error::Result;
 use crate::format::path;
-use crate::namespace::Sizing;
+use crate::namespace::SizeBasis;
 use crate::query::request::Consistency;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::usage::{Inventory, Usage};
@@ -136,7 +136,7 @@ impl Engine {
                 .is_some()
             {
                 footprint = namespace
-                    .footprint_by(Sizing::Estimate, &namespace.view())
+                    .footprint_by(SizeBasis::Estimate, &namespace.view())
                     .await
                     .unwrap_or(footprint);
             }
@@ -203,7 +203,7 @@ impl Engine {
             self.census.forget(&name);
             return Ok(0);
         };
-        let footprint = namespace.footprint_by(Sizing::Estimate, &view).await?;
+        let footprint = namespace.footprint_by(SizeBasis::Estimate, &view).await?;
         let slots = self
             .shared
             .bucket

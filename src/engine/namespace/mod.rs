@@ -62,7 +62,7 @@ pub(crate) use self::prefetch::{PROBED_SELECTIVITY_DIVISOR, Prefetch, predicted_
 pub use self::queue::IdempotencyKey;
 pub(crate) use self::queue::{Forwarder, WriteReply, WriteRequest, WriteTerms};
 pub(crate) use self::results::Repetition;
-pub(crate) use self::sizes::Sizing;
+pub(crate) use self::sizes::SizeBasis;
 pub(crate) use self::speculate::{FreshView, Speculation, while_proving};
 pub(crate) use self::view::View;
 pub(crate) use self::visibility::Visibility;

@@ -28,12 +28,12 @@ const REPORTED_BYTES_MAX: u64 = 256 << 20;
 
 /// The treatment of a segment's deleted rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sizing {
-    /// They count as if they were live.
+pub(crate) enum SizeBasis {
+    /// Counts them as if they were live.
     UpperBound,
-    /// They are taken to be of average size.
+    /// Takes them to be of average size.
     Estimate,
-    /// They are read.
+    /// Reads them.
     Exact,
 }
 
@@ -44,18 +44,18 @@ pub(super) struct MeasuredSegments(Mutex<BTreeMap<SegmentId, (Arc<RowMask>, u64)
 impl Namespace {
     /// Returns the size of a view, as quotas count it. Its bytes are exact if a quota limits them. Cancel safe.
     pub(crate) async fn footprint(&self, view: &View) -> Result<Footprint> {
-        self.footprint_by(Sizing::Exact, view).await
+        self.footprint_by(SizeBasis::Exact, view).await
     }
 
-    /// Like `footprint`, with another sizing under a quota of bytes.
+    /// Like `footprint`, with another basis under a quota of bytes.
     #[boxed]
-    pub(crate) async fn footprint_by(&self, sizing: Sizing, view: &View) -> Result<Footprint> {
-        let sizing = if self.has_storage_quota() {
-            sizing
+    pub(crate) async fn footprint_by(&self, basis: SizeBasis, view: &View) -> Result<Footprint> {
+        let basis = if self.has_storage_quota() {
+            basis
         } else {
-            Sizing::Estimate
+            SizeBasis::Estimate
         };
-        let (rows, bytes) = self.live_totals_by(sizing, view).await?;
+        let (rows, bytes) = self.live_totals_by(basis, view).await?;
         Ok(Footprint {
             rows: rows + view.tail.live_rows,
             bytes: bytes + view.tail.live_bytes,
@@ -68,11 +68,11 @@ impl Namespace {
         // A damaged column must not fail a description.
         if self.has_storage_quota()
             && self.is_cheap_to_measure(view).await?
-            && let Ok(totals) = self.live_totals_by(Sizing::Exact, view).await
+            && let Ok(totals) = self.live_totals_by(SizeBasis::Exact, view).await
         {
             return Ok(totals);
         }
-        self.live_totals_by(Sizing::Estimate, view).await
+        self.live_totals_by(SizeBasis::Estimate, view).await
     }
 
     /// Returns the logical bytes of a view's segments for statistics: of all live rows, and by segment those that committed
@@ -83,7 +83,7 @@ impl Namespace {
             return None;
         }
         let committed_bytes = self.committed_bytes(&view.state.segments).await.ok()?;
-        let (_, live_bytes) = self.live_totals_by(Sizing::Exact, view).await.ok()?;
+        let (_, live_bytes) = self.live_totals_by(SizeBasis::Exact, view).await.ok()?;
         Some((live_bytes, committed_bytes))
     }
 
@@ -128,18 +128,18 @@ impl Namespace {
         quotas.max_storage_bytes.is_some()
     }
 
-    async fn live_totals_by(&self, sizing: Sizing, view: &View) -> Result<(u64, u64)> {
+    async fn live_totals_by(&self, basis: SizeBasis, view: &View) -> Result<(u64, u64)> {
         let (live_masks, mut n_rows, mut n_bytes) = (self.live_rows(view).await?, 0, 0);
         for (reader, mask) in view.segments.iter().zip(live_masks.iter()) {
             let (segment, n_live) = (reader.segment(), mask.count() as u64);
             n_rows += n_live;
-            n_bytes += match sizing {
-                Sizing::UpperBound => segment.logical_bytes,
-                Sizing::Estimate => {
+            n_bytes += match basis {
+                SizeBasis::UpperBound => segment.logical_bytes,
+                SizeBasis::Estimate => {
                     let weight = u128::from(segment.logical_bytes) * u128::from(n_live);
                     (weight / u128::from(segment.rows.max(1))) as u64
                 }
-                Sizing::Exact => self.measure(reader, mask).await?,
+                SizeBasis::Exact => self.measure(reader, mask).await?,
             };
         }
         let mut measured = self.measured_segments.0.lock();

@@ -10,7 +10,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::Id16;
 use crate::maintain;
 use crate::namespace::{
-    AppendAttempt, Log, LogGuard, MissingObject, Namespace, Sizing, WriteReply, WriteRequest,
+    AppendAttempt, Log, LogGuard, MissingObject, Namespace, SizeBasis, WriteReply, WriteRequest,
     classify_missing, ensure_effective, is_missing,
 };
 use crate::telemetry::Span;
@@ -28,14 +28,14 @@ pub(super) async fn commit_group(
     replies: &[WriteReply],
 ) -> Result<Outcomes> {
     // Far below its quota, a namespace need not read the size of its deleted rows.
-    let (mut is_caught_up, mut sizing) = (false, Sizing::UpperBound);
+    let (mut is_caught_up, mut basis) = (false, SizeBasis::UpperBound);
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.get_live().await?;
         let (seq, batch) = (
             log.state.seq.next(),
             Id16(namespace.shared.entropy.next_u128()),
         );
-        let mut inputs = match gather(namespace, log, requests, sizing).await {
+        let mut inputs = match gather(namespace, log, requests, basis).await {
             Ok(inputs) => inputs,
             Err(error) => {
                 if !is_missing(&error) {
@@ -75,8 +75,8 @@ pub(super) async fn commit_group(
             commit,
         } = group?;
         let needs_size = |disposition: &Disposition| matches!(disposition, Disposition::Refused(error) if exceeds_storage(error));
-        if sizing != Sizing::Exact && dispositions.iter().any(needs_size) {
-            sizing = Sizing::Exact;
+        if basis != SizeBasis::Exact && dispositions.iter().any(needs_size) {
+            basis = SizeBasis::Exact;
             continue;
         }
         // An outcome without a commit may be based on a state that another node has superseded.

@@ -22,7 +22,7 @@ pub(crate) fn may_create(batch: &WriteBatch) -> bool {
 /// The effect of a valid write to a missing namespace.
 #[derive(Debug)]
 pub(crate) enum FirstWrite {
-    /// It creates the namespace, with ids of this kind and these documents.
+    /// A new namespace, with ids of this kind and these documents.
     Creation(Option<IdKind>, Vec<DocId>),
     /// All of its operations fail.
     Failure(WriteOutcome),

@@ -12,7 +12,7 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::filter::Columns;
 use crate::lsm::{TailLookup, indexing};
 use crate::maintain;
-use crate::namespace::{Log, Namespace, Sizing, View, WriteLimits, WriteRequest};
+use crate::namespace::{Log, Namespace, SizeBasis, View, WriteLimits, WriteRequest};
 use crate::read;
 use crate::rows::{self, raw};
 use crate::types::document::{RawValue, WriteBatch};
@@ -87,7 +87,7 @@ pub(super) async fn gather(
     namespace: &Arc<Namespace>,
     log: &Log,
     requests: &[WriteRequest],
-    sizing: Sizing,
+    basis: SizeBasis,
 ) -> Result<GroupInputs> {
     let mut inputs = GroupInputs {
         max_bytes: namespace.shared.options.write_limits.stored_bytes,
@@ -108,7 +108,7 @@ pub(super) async fn gather(
         add_matched(namespace, &mut inputs, log, &view, &first_request.batch).await?;
     }
     let list_named_ids = || Ok(Vec::from_iter(ids_not_in_tail(log, requests, named_ids)?));
-    inputs.allowance = Allowance::read_by(sizing, namespace, log, list_named_ids).await?;
+    inputs.allowance = Allowance::read_by(basis, namespace, log, list_named_ids).await?;
     if let Some(filter_matches) = inputs
         .filter_matches
         .as_ref()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, Fact, Result};
 use crate::lsm::{Tail, TailLookup};
-use crate::namespace::{Log, Namespace, Sizing};
+use crate::namespace::{Log, Namespace, SizeBasis};
 use crate::read;
 use crate::types::quota::{Footprint, Quotas};
 use crate::types::{DocId, NamespaceSchema};
@@ -41,12 +41,12 @@ impl Allowance {
         log: &Log,
         ids: impl FnOnce() -> Result<Vec<DocId>> + Send,
     ) -> Result<Self> {
-        Self::read_by(Sizing::Exact, namespace, log, ids).await
+        Self::read_by(SizeBasis::Exact, namespace, log, ids).await
     }
 
     /// Like `read`, with a choice of how the bytes are counted.
     pub(super) async fn read_by(
-        sizing: Sizing,
+        basis: SizeBasis,
         namespace: &Arc<Namespace>,
         log: &Log,
         ids: impl FnOnce() -> Result<Vec<DocId>> + Send,
@@ -60,7 +60,7 @@ impl Allowance {
             return Ok(allowance);
         }
         let view = namespace.view();
-        allowance.footprint = namespace.footprint_by(sizing, &view).await?;
+        allowance.footprint = namespace.footprint_by(basis, &view).await?;
         if !log.state.segments.is_empty() {
             for ids in ids()?.chunks(read::ids_at_once(&view)) {
                 let documents = read::stored_documents(namespace, &view, ids, &[]).await?;

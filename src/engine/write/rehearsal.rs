@@ -8,7 +8,7 @@ use super::group::{Disposition, Draft};
 use super::quota::exceeds_storage;
 use crate::boxed;
 use crate::error::Result;
-use crate::namespace::{GrowthPermit, Log, Namespace, Sizing, WriteRequest, is_missing};
+use crate::namespace::{GrowthPermit, Log, Namespace, SizeBasis, WriteRequest, is_missing};
 use crate::rows::raw;
 use crate::runtime::CpuShare;
 use crate::types::document::RawValue;
@@ -43,9 +43,9 @@ pub(crate) async fn rehearse(
     let handle = Arc::clone(namespace);
     let work = async move {
         let _memory = memory;
-        match evaluate(&handle, &request, Sizing::UpperBound).await {
+        match evaluate(&handle, &request, SizeBasis::UpperBound).await {
             Err(error) if exceeds_storage(&error) => {
-                evaluate(&handle, &request, Sizing::Exact).await
+                evaluate(&handle, &request, SizeBasis::Exact).await
             }
             outcome => outcome,
         }
@@ -61,11 +61,11 @@ pub(crate) async fn rehearse(
 async fn evaluate(
     namespace: &Arc<Namespace>,
     request: &WriteRequest,
-    sizing: Sizing,
+    basis: SizeBasis,
 ) -> Result<Rehearsal> {
     let mut guard = namespace.lock_log().await;
     let log = guard.get_live().await?;
-    let mut inputs = gather(namespace, log, std::slice::from_ref(request), sizing).await?;
+    let mut inputs = gather(namespace, log, std::slice::from_ref(request), basis).await?;
     let request = request.clone();
     let work = move |log: &Log| {
         let bound_write = inputs.bound_write.take();

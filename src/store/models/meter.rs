@@ -37,7 +37,7 @@ impl std::ops::AddAssign for TokenEstimate {
 #[derive(Debug, Default)]
 struct Balance {
     n_taken: u64,
-    /// Those that were taken for calls which have not begun.
+    /// The tokens that were taken for calls which have not begun.
     n_reserved: u64,
     /// A call counts by its estimate until it ends, and so does one that is cancelled.
     n_used: u64,

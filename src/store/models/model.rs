@@ -59,11 +59,11 @@ pub struct ModelContext {
 /// The state of a local model.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ModelState {
-    /// It is being downloaded or read, or nothing has asked for it yet.
+    /// The model is being downloaded or read, or nothing has asked for it yet.
     Loading,
     /// The last attempt to load it has failed with this message.
     Failed(String),
-    /// It runs, though its files may have settings that it does not follow, each with a warning.
+    /// The model runs, with a warning for each setting that is guessed or not followed.
     Ready(Vec<String>),
 }
 
