@@ -42,6 +42,7 @@ impl Server {
             .arg(format!("file://{}/store", folder.path().display()))
             .env_clear()
             .env("ELACSYM_SERVER__MAX_INFLIGHT_BODY_SIZE", budget)
+            .env("ELACSYM_SERVER__REQUEST_TIMEOUT", "600s")
             .env("ELACSYM_MODELS__0__NAME", "wide")
             .env("ELACSYM_MODELS__0__URL", provider_url)
             .env("ELACSYM_MODELS__0__DIMS", DIMS.to_string())
