@@ -24,6 +24,7 @@ mod changes;
 mod cold;
 mod cold_index;
 mod commands;
+mod comparisons;
 mod computed;
 mod console;
 mod creation;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::bound::{BoundFilter, Comparison, Target};
 use super::members::Members;
+use super::numbers::{Neighbours, equal_elements};
 use super::pattern::{Pattern, Syntax};
 use super::tokens::TokenTest;
 use crate::error::{Error, Result};
@@ -211,13 +212,21 @@ impl<'a> Leaf<'a> {
         if *value == RawValue::Null {
             return Ok(self.compare_null(op));
         }
-        let bound = match self.operand(value)? {
-            Some(operand) => BoundFilter::Compare {
+        let test = if is_list {
+            let elements: Option<Vec<Value>> = self.elements(value)?.into_iter().collect();
+            elements.map(|elements| (comparison, Value::Array(elements.into())))
+        } else {
+            self.test(comparison, value)?
+        };
+        let bound = match test {
+            Some((comparison, operand)) => BoundFilter::Compare {
                 target: self.target,
                 comparison,
                 operand,
             },
-            // All lists so far are empty, so none equals a non-empty operand.
+            None if matches!(op, CompareOp::Lt | CompareOp::Lte) => {
+                self.compare_null(CompareOp::Eq)
+            }
             None => BoundFilter::Constant(false),
         };
         Ok(if op == CompareOp::NotEq {
@@ -241,63 +250,76 @@ impl<'a> Leaf<'a> {
         }
     }
 
-    /// Coerces the operand to the attribute's type; `None` for a non-empty list if the element type is still unknown.
-    fn operand(&self, value: &RawValue) -> Result<Option<Value>> {
-        match self.shape {
-            Shape::Array(element) => {
-                let mut items = Vec::new();
-                let push_item = |item| {
-                    items.push(item);
-                    Ok(())
-                };
-                let expected_type = format!("[]{}", element.name());
-                if raw::list_len(value).is_none() {
-                    return Err(self.mismatch(&expected_type, &format_operand(value)));
-                }
-                raw::elements(element, value, push_item, |actual| {
-                    self.mismatch(&expected_type, &actual.found)
-                })?;
-                Ok(Some(Value::Array(items.into())))
-            }
-            Shape::ArrayUnknown => match raw::list_len(value) {
-                Some(0) => Ok(Some(Value::Array([].into()))),
-                Some(_) => Ok(None),
-                None => Err(self.mismatch("[]unknown", &format_operand(value))),
-            },
-            Shape::Scalar(_) | Shape::Id(_) => self.scalar(value).map(Some),
+    /// Coerces a list to the attribute's elements; `None` for each that no element can equal.
+    fn elements(&self, value: &RawValue) -> Result<Vec<Option<Value>>> {
+        let Shape::Array(kind) = self.shape else {
+            // All lists so far are empty.
+            let elements = raw::list_len(value).map(|len| vec![None; len]);
+            return elements.ok_or_else(|| self.mismatch("[]unknown", &format_operand(value)));
+        };
+        let expected_type = format!("[]{}", kind.name());
+        if raw::list_len(value).is_none() {
+            return Err(self.mismatch(&expected_type, &format_operand(value)));
         }
+        if let Some(numbers) = equal_elements(kind, value) {
+            return Ok(numbers);
+        }
+        let mut items = Vec::new();
+        let push_item = |item| {
+            items.push(Some(item));
+            Ok(())
+        };
+        raw::elements(kind, value, push_item, |actual| {
+            self.mismatch(&expected_type, &actual.found)
+        })?;
+        Ok(items)
     }
 
-    fn scalar(&self, value: &RawValue) -> Result<Value> {
-        match self.shape {
+    /// Restates a comparison of one value or element in its own type; `None` if none can pass it.
+    fn test(
+        &self,
+        comparison: Comparison,
+        value: &RawValue,
+    ) -> Result<Option<(Comparison, Value)>> {
+        let neighbours = match self.shape {
+            Shape::Id(None | Some(IdKind::Uint)) => Neighbours::of(ScalarType::Uint, value),
+            Shape::Scalar(kind) | Shape::Array(kind) => Neighbours::of(kind, value),
+            Shape::Id(_) | Shape::ArrayUnknown => None,
+        };
+        if let Some(neighbours) = neighbours {
+            return Ok(neighbours.test(comparison));
+        }
+        let operand = match self.shape {
             Shape::Id(kind) => match raw::doc_id(kind, value) {
-                Ok(DocId::Uint(id)) => Ok(Value::Uint(id)),
-                Ok(DocId::Uuid(id)) => Ok(Value::Uuid(id)),
-                Ok(DocId::String(id)) => Ok(Value::String(id.into())),
+                Ok(DocId::Uint(id)) => Value::Uint(id),
+                Ok(DocId::Uuid(id)) => Value::Uuid(id),
+                Ok(DocId::String(id)) => Value::String(id.into()),
                 Err(_) => {
-                    Err(self.mismatch(kind.map_or("an id", IdKind::name), &format_operand(value)))
+                    let expected = kind.map_or("an id", IdKind::name);
+                    return Err(self.mismatch(expected, &format_operand(value)));
                 }
             },
-            Shape::Scalar(kind) | Shape::Array(kind) => {
-                raw::scalar(kind, value).map_err(|actual| match value {
-                    RawValue::Float(_) => self.mismatch(kind.name(), &actual.found),
-                    _ => self.mismatch(kind.name(), &format_operand(value)),
-                })
-            }
-            // Nothing can be a member of lists that are all empty.
-            Shape::ArrayUnknown => Ok(Value::Null),
-        }
+            Shape::Scalar(kind) | Shape::Array(kind) => raw::scalar(kind, value)
+                .map_err(|_| self.mismatch(kind.name(), &format_operand(value)))?,
+            // Lists that are all empty have no element.
+            Shape::ArrayUnknown => return Ok(None),
+        };
+        Ok(Some((comparison, operand)))
     }
 
     fn is_in(&self, values: &[RawValue]) -> Result<BoundFilter> {
-        let operands = values
-            .iter()
-            .map(|value| self.scalar(value))
-            .collect::<Result<Vec<_>>>()?;
-        if matches!(self.shape, Shape::ArrayUnknown) {
-            return Ok(BoundFilter::Constant(false));
+        let mut operands = Vec::with_capacity(values.len());
+        for value in values {
+            operands.extend(
+                self.test(Comparison::Eq, value)?
+                    .map(|(_, operand)| operand),
+            );
         }
-        match Members::of(&operands) {
+        self.membership(&operands)
+    }
+
+    fn membership(&self, operands: &[Value]) -> Result<BoundFilter> {
+        match Members::of(operands) {
             Some(members) => Ok(BoundFilter::In {
                 target: self.target,
                 members,
@@ -334,17 +356,8 @@ impl<'a> Leaf<'a> {
     }
 
     fn contains_any(&self, value: &RawValue) -> Result<BoundFilter> {
-        match self.operand(value)? {
-            Some(Value::Array(operands)) => match Members::of(&operands) {
-                Some(members) => Ok(BoundFilter::In {
-                    target: self.target,
-                    members,
-                }),
-                None => Ok(BoundFilter::Constant(false)),
-            },
-            // Only empty lists so far, which contain nothing.
-            _ => Ok(BoundFilter::Constant(false)),
-        }
+        let operands: Vec<Value> = self.elements(value)?.into_iter().flatten().collect();
+        self.membership(&operands)
     }
 
     fn any_element(
@@ -356,10 +369,9 @@ impl<'a> Leaf<'a> {
         if !self.can_be_element(value) {
             return Err(self.mismatch("an element", &format_operand(value)));
         }
-        let operand = self.scalar(value)?;
-        if matches!(self.shape, Shape::ArrayUnknown) {
+        let Some((comparison, operand)) = self.test(comparison, value)? else {
             return Ok(BoundFilter::Constant(false));
-        }
+        };
         Ok(BoundFilter::AnyElement {
             attr,
             comparison,

@@ -12,6 +12,7 @@ mod fuzzy;
 pub mod glob;
 pub mod mask;
 pub mod members;
+mod numbers;
 pub mod parse;
 pub mod pattern;
 pub mod prune;

@@ -177,20 +177,6 @@ async fn fractional_or_imprecise_float_is_refused_as_an_integer() {
     ] {
         refused(&app, WRITE, row(cell), parts).await;
     }
-    refused(
-        &app,
-        QUERY,
-        r#"{"filters": ["i", "Eq", 9007199254740993.0], "limit": 1}"#,
-        &["may have lost digits"],
-    )
-    .await;
-    refused(
-        &app,
-        QUERY,
-        r#"{"filters": ["i", "Eq", 12.5], "limit": 1}"#,
-        &["expects int, but got float 12.5"],
-    )
-    .await;
     for id in ["1.5", "9007199254740993.0"] {
         let (status, answer) = ask(
             &app,

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::model::{Doc, ErrorStatus, Model, SEMANTICS, SHAPE};
 use super::pattern;
-use super::value::{Datum, Id, Kind, Scalar, order, read, read_scalar};
+use super::value::{Datum, Id, Kind, Scalar, order, read, read_operand};
 
 /// A predicate's operand, parsed as the attribute's type.
 enum Operand {
@@ -122,7 +122,7 @@ fn operand(model: &Model, name: &str, op: &str, value: &Value) -> Result<Operand
     let is_list = !matches!(kind, Kind::One(_));
     // A list that has always been empty has no element type, so any valid element is accepted.
     let one = |value: &Value| match element {
-        Some(scalar) => read_scalar(scalar, value).ok_or(SEMANTICS),
+        Some(scalar) => read_operand(scalar, value).ok_or(SEMANTICS),
         None if value.is_null() || value.is_array() => Err(SEMANTICS),
         None => Ok(Datum::Bool(false)),
     };
@@ -157,6 +157,11 @@ fn operand(model: &Model, name: &str, op: &str, value: &Value) -> Result<Operand
         // It equals no list that was ever written.
         (Kind::ListOfUnknown, Value::Array(items)) if !items.is_empty() => {
             Ok(Operand::One(Datum::List(vec![Datum::Bool(false)])))
+        }
+        (Kind::One(_), value) => one(value).map(Operand::One),
+        (Kind::List(_), Value::Array(items)) => {
+            let items: Result<_, _> = items.iter().map(one).collect();
+            items.map(Datum::List).map(Operand::One)
         }
         (kind, value) => read(kind, value).map(Operand::One).ok_or(SEMANTICS),
     }

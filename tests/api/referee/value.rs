@@ -268,12 +268,31 @@ pub(super) fn vector(value: &Value) -> Option<Vec<f32>> {
     fits.then_some(numbers)
 }
 
-/// Compares two values of one type.
+/// Reads a filter's operand for a type. A number of any type stays what it is.
+pub(super) fn read_operand(scalar: Scalar, value: &Value) -> Option<Datum> {
+    match (scalar, value) {
+        (Scalar::Int | Scalar::Uint | Scalar::Float, Value::Number(number)) => {
+            let whole = number.as_i128().map(Datum::Whole);
+            whole.or(number.as_f64().map(Datum::Float))
+        }
+        _ => read_scalar(scalar, value),
+    }
+}
+
+/// Compares an integer with a float. Rounding keeps the order, and where it makes them equal, the float is whole.
+fn order_mixed(whole: i128, float: f64) -> Ordering {
+    let rounded = (whole as f64).partial_cmp(&float).expect("no NaN");
+    rounded.then(whole.cmp(&(float as i128)))
+}
+
+/// Compares two values of one type, or two numbers.
 pub(super) fn order(one: &Datum, other: &Datum) -> Ordering {
     match (one, other) {
         (Datum::Bool(one), Datum::Bool(other)) => one.cmp(other),
         (Datum::Whole(one), Datum::Whole(other)) => one.cmp(other),
         (Datum::Float(one), Datum::Float(other)) => one.partial_cmp(other).expect("no NaN"),
+        (Datum::Whole(one), Datum::Float(other)) => order_mixed(*one, *other),
+        (Datum::Float(one), Datum::Whole(other)) => order_mixed(*other, *one).reverse(),
         (Datum::Text(one), Datum::Text(other)) => one.as_bytes().cmp(other.as_bytes()),
         (Datum::List(one), Datum::List(other)) => {
             let pairs = one.iter().zip(other);

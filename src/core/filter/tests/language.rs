@@ -47,14 +47,7 @@ fn filter_that_violates_the_schema_is_refused_with_the_reason() {
             json!(["int", "Eq", "x"]),
             "filter error in key `int`: type mismatch, Eq expects int, but got 'x'",
         ),
-        (
-            json!(["int", "Eq", 1.5]),
-            "Eq expects int, but got float 1.5",
-        ),
-        (
-            json!(["uint", "Eq", -1]),
-            "Eq expects uint, but got integer -1",
-        ),
+        (json!(["datetime", "Eq", 1.5]), "but got float 1.5"),
         (
             json!(["string", "In", [1, 2]]),
             "In expects string, but got integer 1",
@@ -211,8 +204,8 @@ fn array_operator_with_wrong_attribute_or_operand_type_is_refused() {
             "Contains expects int, but got '1'",
         ),
         (
-            json!(["[]int", "AnyLt", 1.5]),
-            "AnyLt expects int, but got float 1.5",
+            json!(["[]int", "AnyLt", "1.5"]),
+            "AnyLt expects int, but got '1.5'",
         ),
         (
             json!(["[]int", "AnyGte", null]),

@@ -119,17 +119,13 @@ impl<'a> Column<'a> {
         let parse_float = || text.parse::<f64>().ok().filter(|float| float.is_finite());
         match self.kind {
             ScalarType::String | ScalarType::Uuid => point(RawValue::String(text.into())),
-            ScalarType::Float => point(RawValue::Float(parse_float()?)),
-            ScalarType::Int | ScalarType::Uint => match (text.parse(), text.parse()) {
-                (Ok(signed), _) => point(RawValue::Int(signed)),
-                (_, Ok(unsigned)) => point(RawValue::Uint(unsigned)),
-                _ => parse_float().map(|float| {
-                    (
-                        RawValue::Int(float.ceil() as i64),
-                        RawValue::Int(float.floor() as i64),
-                    )
-                }),
-            },
+            ScalarType::Int | ScalarType::Uint | ScalarType::Float => {
+                point(match (text.parse(), text.parse()) {
+                    (Ok(signed), _) => RawValue::Int(signed),
+                    (_, Ok(unsigned)) => RawValue::Uint(unsigned),
+                    _ => RawValue::Float(parse_float()?),
+                })
+            }
             ScalarType::Bool => match text.to_ascii_lowercase().as_str() {
                 "true" | "yes" => point(RawValue::Bool(true)),
                 "false" | "no" => point(RawValue::Bool(false)),

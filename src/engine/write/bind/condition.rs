@@ -7,10 +7,11 @@ use arrow_array::RecordBatch;
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter};
 use crate::rows;
+use crate::rows::cast::is_exact;
 use crate::types::condition::{Condition, Template};
 use crate::types::document::{Document, RawValue};
 use crate::types::embedding::BackfillTexts;
-use crate::types::{AttrId, NamespaceSchema, Value};
+use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value};
 
 /// A condition whose names and values are typed, except for values taken from the new documents.
 #[derive(Debug, Clone)]
@@ -118,9 +119,25 @@ fn filter_for(
             return document.id.clone();
         }
         let mut attributes = document.attributes.iter();
-        attributes
-            .find(|(attribute, _)| **attribute == *name)
-            .map_or(RawValue::Null, |(_, value)| value.clone())
+        let Some((_, value)) = attributes.find(|(attribute, _)| **attribute == *name) else {
+            return RawValue::Null;
+        };
+        match (schema.get(name).map(|attribute| attribute.kind), value) {
+            (Some(AttributeType::Scalar(ScalarType::Float)), _) => as_stored_float(value),
+            (Some(AttributeType::Array(ScalarType::Float)), RawValue::Array(elements)) => {
+                RawValue::Array(elements.iter().map(as_stored_float).collect())
+            }
+            _ => value.clone(),
+        }
     };
     filter::bind(&template.filter(&value)?, schema)
+}
+
+/// Rounds a large integer as a float attribute will. Filters compare exactly, and would tell it from its own stored value.
+fn as_stored_float(value: &RawValue) -> RawValue {
+    match *value {
+        RawValue::Int(integer) if !is_exact(integer) => RawValue::Float(integer as f64),
+        RawValue::Uint(integer) => RawValue::Float(integer as f64),
+        _ => value.clone(),
+    }
 }

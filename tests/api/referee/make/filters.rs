@@ -50,13 +50,29 @@ pub(super) fn leaf(seed: &mut Seed, plan: &Plan, model: &Model) -> Value {
         return json!([name, seed.pick(&["Eq", "NotEq"]), null]);
     }
     match attribute.kind {
-        Kind::One(scalar) => of_scalar(seed, name, |seed| scalar_value(seed, scalar)),
-        Kind::List(scalar) => of_list(seed, name, |seed| scalar_value(seed, scalar)),
+        Kind::One(scalar) => of_scalar(seed, name, |seed| operand(seed, scalar)),
+        Kind::List(scalar) => of_list(seed, name, |seed| operand(seed, scalar)),
         _ => json!([
             name,
             seed.pick(&["Eq", "NotEq", "ContainsAny", "In", "NotIn"]),
             []
         ]),
+    }
+}
+
+/// A value of a type or, for numbers, sometimes of another or next to the limits of one.
+fn operand(seed: &mut Seed, scalar: Scalar) -> Value {
+    const NUMBERS: [Scalar; 3] = [Scalar::Int, Scalar::Uint, Scalar::Float];
+    if !NUMBERS.contains(&scalar) {
+        return scalar_value(seed, scalar);
+    }
+    match seed.below(6) {
+        0 => {
+            let other = seed.pick(&NUMBERS);
+            scalar_value(seed, other)
+        }
+        1 => json!(seed.pick(&[-1.0, 1.0]) * 2_f64.powi(seed.pick(&[-1, 53, 63, 64]))),
+        _ => scalar_value(seed, scalar),
     }
 }
 
