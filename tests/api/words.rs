@@ -399,3 +399,41 @@ async fn contains_any_token_works_in_patch_conditions_and_delete_by_filter() {
         }
     }
 }
+
+#[tokio::test]
+async fn stop_words_are_removed_in_any_spelling_and_keep_their_positions() {
+    // Two words, and stop words as they are written in texts.
+    for (language, first, last, stop_words) in [
+        ("arabic", "مارس", "دولار", ["في", "إِلَى", "على"]),
+        ("greek", "σπίτι", "θάλασσα", ["από", "ΤΗΣ", "είναι"]),
+        ("romanian", "carte", "munte", ["și", "Şi", "în"]),
+        ("tamil", "வீடு", "கடல்", ["மற்றும்", "ஒரு", "இந்த"]),
+        ("turkish", "kitap", "deniz", ["ve", "İçin", "NASIL"]),
+    ] {
+        let texts = stop_words.map(|word| format!("{first} {word} {last}"));
+        let rows = rows(&texts.each_ref().map(String::as_str));
+        for (tokenizer, stemming, place) in [
+            ("multilingual_v1", false, PLACES[0]),
+            ("multilingual_v1", true, PLACES[1]),
+            ("word_v4", true, PLACES[0]),
+        ] {
+            let analysis = json!({"language": language, "tokenizer": tokenizer, "stemming": stemming, "remove_stopwords": true});
+            let app = filled(&rows, &searched(analysis.clone()), place).await;
+            for (op, text, expected) in [
+                ("ContainsAnyToken", stop_words.join(" "), vec![]),
+                ("ContainsAnyToken", first.to_owned(), vec![1, 2, 3]),
+                ("ContainsAnyToken", last.to_owned(), vec![1, 2, 3]),
+                ("ContainsTokenSequence", texts[0].clone(), vec![1, 2, 3]),
+                ("ContainsTokenSequence", format!("{first} {last}"), vec![]),
+            ] {
+                let query = json!({"filters": ["x", op, text], "limit": 9});
+                let answer = ask(&app, "POST", "/v2/namespaces/t/query", query).await;
+                assert_eq!(
+                    super::rig::ids(&answer),
+                    expected,
+                    "{analysis}: {op} {text}"
+                );
+            }
+        }
+    }
+}

@@ -4,13 +4,14 @@ use std::fmt;
 use std::ops::Range;
 
 use alyze::analyze::{
-    AnalysisOptions, Analyzer as Pipeline, LanguageWithStopwords, ReusableBuffer, StemmingLanguage,
-    StopwordRemoval, TokenizerOptions,
+    AnalysisOptions, LanguageWithStopwords, ReusableBuffer, StemmingLanguage, StopwordRemoval,
+    TokenizerOptions,
 };
 
 use super::char_filter::CharFilter;
 use super::grams::{Gram, Grams, each_gram};
 use super::pieces;
+use super::stopwords::Stopwords;
 use crate::types::{Analysis, Language, Tokenizer};
 
 /// A token of a text.
@@ -30,22 +31,52 @@ pub struct Token<'a> {
 pub struct Analyzer {
     tokenizer: Tokenizer,
     case_sensitive: bool,
-    pipeline: Pipeline<'static>,
-    buffer: ReusableBuffer,
+    pipeline: Pipeline,
     filter: CharFilter,
     grams: Grams,
 }
 
+/// The pipeline of `alyze`, with the stop words that it lacks.
+struct Pipeline {
+    analyzer: alyze::analyze::Analyzer<'static>,
+    buffer: ReusableBuffer,
+    stopwords: Option<Stopwords>,
+}
+
+impl Pipeline {
+    fn analyze(&mut self, text: &str, visit: impl FnMut(alyze::analyze::Token<'_>) -> bool) {
+        self.analyze_inputs(1, |_| text, visit);
+    }
+
+    /// Analyzes texts, given by their numbers, as if they were one.
+    fn analyze_inputs<'a>(
+        &mut self,
+        n_inputs: usize,
+        input: impl Fn(usize) -> &'a str,
+        mut visit: impl FnMut(alyze::analyze::Token<'_>) -> bool,
+    ) {
+        let inputs = (0..n_inputs).map(&input);
+        self.analyzer
+            .analyze_inputs(inputs, &mut self.buffer, |token| {
+                let is_stopword = self.stopwords.as_mut().is_some_and(|stopwords| {
+                    stopwords.contains(&input(token.input_index)[token.byte_range.clone()])
+                });
+                is_stopword || visit(token)
+            });
+    }
+}
+
 impl Analyzer {
-    /// Creates an analyzer. Ignores options that the language or tokenizer does not support; binding rejects those.
+    /// Creates an analyzer. Ignores options that the tokenizer does not support; binding rejects those.
     pub fn new(analysis: &Analysis) -> Self {
         let folds_case = !analysis.case_sensitive;
+        let removes_stopwords = folds_case && analysis.remove_stopwords;
         let stopwords = stopwords(analysis.language).map(StopwordRemoval::ForLanguage);
         let options = AnalysisOptions {
             tokenizer: TokenizerOptions::UAX29Word(Default::default()),
             maximum_token_length: Some(usize::from(analysis.max_token_length)),
             case_sensitive: analysis.case_sensitive,
-            stopword_removal: stopwords.filter(|_| folds_case && analysis.remove_stopwords),
+            stopword_removal: stopwords.filter(|_| removes_stopwords),
             stemming: (folds_case && analysis.stemming)
                 .then(|| stemming_language(analysis.language)),
             ascii_folding: analysis.ascii_folding,
@@ -53,8 +84,11 @@ impl Analyzer {
         Self {
             tokenizer: analysis.tokenizer,
             case_sensitive: analysis.case_sensitive,
-            pipeline: Pipeline::new(options),
-            buffer: ReusableBuffer::new(),
+            pipeline: Pipeline {
+                analyzer: alyze::analyze::Analyzer::new(options),
+                buffer: ReusableBuffer::new(),
+                stopwords: removes_stopwords.then(|| Stopwords::of(analysis)).flatten(),
+            },
             filter: CharFilter::new(analysis),
             grams: match analysis.max_token_length {
                 1 => Grams::Letters,
@@ -98,7 +132,7 @@ impl Analyzer {
             }
             Tokenizer::CjkBigram => {
                 let mut n_added_positions = 0;
-                self.pipeline.analyze(text, &mut self.buffer, |token| {
+                self.pipeline.analyze(text, |token| {
                     each_bigram(token.text, |pair, number| {
                         n_added_positions += usize::from(number > 0);
                         visit(Token {
@@ -116,7 +150,7 @@ impl Analyzer {
                 return;
             }
             Tokenizer::WordV3 | Tokenizer::WordV4 | Tokenizer::MultilingualV1 => {
-                self.pipeline.analyze(text, &mut self.buffer, |token| {
+                self.pipeline.analyze(text, |token| {
                     visit(Token {
                         text: token.text,
                         position: token.position,
@@ -155,17 +189,16 @@ impl Analyzer {
             let (first, mut should_continue) = (next_position, true);
             // A removed token still takes a position.
             next_position += 1;
-            self.pipeline
-                .analyze(piece_text, &mut self.buffer, |token| {
-                    next_position = next_position.max(first + token.position + 1);
-                    should_continue = visit(Token {
-                        text: token.text,
-                        position: first + token.position,
-                        position_length: 1,
-                        range: start + token.byte_range.start..start + token.byte_range.end,
-                    });
-                    should_continue
+            self.pipeline.analyze(piece_text, |token| {
+                next_position = next_position.max(first + token.position + 1);
+                should_continue = visit(Token {
+                    text: token.text,
+                    position: first + token.position,
+                    position_length: 1,
+                    range: start + token.byte_range.start..start + token.byte_range.end,
                 });
+                should_continue
+            });
             if !should_continue {
                 return;
             }
@@ -178,13 +211,13 @@ impl Analyzer {
         let (filter, grams) = (&self.filter, self.grams);
         let filtered_text = filter.text();
         // Replace each unspaced run with a placeholder word, so that the pipeline counts positions across the whole text.
-        let inputs = (0..filter.n_parts()).map(|index| match index % 2 {
+        let input = |index: usize| match index % 2 {
             0 => &filtered_text[filter.part_range(index)],
             _ => "0",
-        });
+        };
         let mut n_added_positions = 0;
         self.pipeline
-            .analyze_inputs(inputs, &mut self.buffer, |token| {
+            .analyze_inputs(filter.n_parts(), input, |token| {
                 let span = filter.part_range(token.input_index);
                 let position = token.position + n_added_positions;
                 let mut emit_token = |text, position, position_length, range: Range<usize>| {
@@ -231,12 +264,7 @@ fn each_bigram(word: &str, mut visit: impl FnMut(&str, usize) -> bool) -> bool {
     bigrams.all(|(position, (start, end))| visit(&word[start..end], position))
 }
 
-/// Whether `alyze` has a stop word list for the language.
-#[cfg(test)]
-pub(super) fn has_stopwords(language: Language) -> bool {
-    stopwords(language).is_some()
-}
-
+/// The list of `alyze`. [`Stopwords`] has the other languages.
 fn stopwords(language: Language) -> Option<LanguageWithStopwords> {
     Some(match language {
         Language::Danish => LanguageWithStopwords::Danish,

@@ -12,6 +12,7 @@ mod grams;
 mod highlight;
 mod pieces;
 mod query;
+mod stopwords;
 #[cfg(test)]
 mod tests;
 

@@ -118,7 +118,7 @@ fn tokens_are_normalized_according_to_the_analysis_settings() {
 }
 
 #[test]
-fn every_language_analyzes_text_and_has_stopwords_as_declared() {
+fn every_language_analyzes_text() {
     for language in Language::ALL {
         let analysis = Analysis {
             stemming: true,
@@ -127,8 +127,6 @@ fn every_language_analyzes_text_and_has_stopwords_as_declared() {
             ..Analysis::default()
         };
         assert_eq!(tokens(&analysis, "x1 x2").len(), 2, "{language:?}");
-        let has = super::analyzer::has_stopwords(language);
-        assert_eq!(has, language.has_stopwords(), "{language:?}");
     }
 }
 

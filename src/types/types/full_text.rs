@@ -132,14 +132,6 @@ impl Language {
             Self::Turkish => "turkish",
         }
     }
-
-    /// Whether the language has a stop word list.
-    pub fn has_stopwords(self) -> bool {
-        !matches!(
-            self,
-            Self::Arabic | Self::Greek | Self::Romanian | Self::Tamil | Self::Turkish
-        )
-    }
 }
 
 /// Analyzer settings. An index serves only searches with identical settings.
@@ -243,11 +235,6 @@ impl FullText {
             "`pre_tokenized_array` takes tokens as they are: it cannot be combined with other analysis options"
         } else if case_sensitive && (stemming || remove_stopwords) {
             "`case_sensitive` is compatible with neither `stemming` nor `remove_stopwords`"
-        } else if remove_stopwords && !language.has_stopwords() {
-            return Err(format!(
-                "`remove_stopwords`: there is no stop word list for {}",
-                language.name()
-            ));
         } else if !(1..=254).contains(&max_token_length) {
             "`max_token_length`: expected 1 to 254"
         } else if ![self.k1.0, self.k3.0]
