@@ -1,8 +1,12 @@
 //! The result cache: repeated queries are answered from memory, and nothing else changes.
 
+use std::sync::Arc;
+
+use elacsym::store::local::LocalBucket;
 use serde_json::{Value, json};
 
-use super::rig::{Rig, ids};
+use super::branches::books;
+use super::rig::{Rig, ids, includes};
 
 async fn filled(bytes: u64) -> Rig {
     let rig = Rig::with(|options| options.result_cache_bytes = bytes);
@@ -92,6 +96,41 @@ async fn result_cache_stays_within_its_memory_and_can_be_turned_off() {
         assert_eq!(ask(&rig, query(199, 5)).await.1, bytes > 0);
         for evicted_or_too_large in [query(0, 5), query(0, 200), query(0, 200)] {
             assert!(!ask(&rig, evicted_or_too_large).await.1);
+        }
+    }
+}
+
+#[tokio::test]
+async fn repeated_strong_query_of_a_directory_comes_to_be_served_wholly_by_the_cache() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let bucket = LocalBucket::open(folder.path()).await.expect("a bucket");
+    let mut rig = Rig::on(Arc::new(bucket), |_| {});
+    rig.write(books(0..2_000, 1)).await;
+    rig.post("flush").await;
+    for rank_by in [
+        json!(["vector", "ANN", [7.2, 1]]),
+        json!(["title", "BM25", "number7"]),
+        json!(["edition", "desc"]),
+    ] {
+        for disable_cache in [false, true] {
+            rig.restart().await;
+            let query = json!({"rank_by": rank_by, "limit": 10, "include_attributes": ["title"], "disable_cache": disable_cache});
+            let cost = rig.query(query.clone()).await["performance"].take();
+            assert!(
+                cost["cache_hit_ratio"].as_f64() < Some(1.0),
+                "{query}: {cost}"
+            );
+            rig.query(query.clone()).await;
+            let cost = rig.query(query.clone()).await["performance"].take();
+            assert!(
+                cost["store_gets"].as_u64() > Some(0),
+                "the log is checked: {cost}"
+            );
+            let expected = json!({"cache_temperature": "hot", "store_bytes": 0, "result_cached": !disable_cache});
+            assert!(
+                cost["cache_hit_ratio"] == 1.0 && includes(&cost, &expected),
+                "{query}: {cost}"
+            );
         }
     }
 }

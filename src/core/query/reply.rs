@@ -125,7 +125,7 @@ pub struct Coverage {
     pub round_trips: u64,
     /// Store reads.
     pub store_gets: u64,
-    /// Bytes read from the store.
+    /// Bytes read from the store, but for the check of the log.
     pub store_bytes: u64,
     /// Bytes read from the disk cache.
     pub disk_bytes: u64,

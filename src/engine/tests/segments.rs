@@ -102,7 +102,11 @@ async fn coverage_of_segments_and_tail_counts_each_live_row_once() {
     let cost = counting.snapshot() - before;
     assert_eq!(
         (seen.store_gets, seen.store_bytes),
-        (cost.requests(), cost.read_bytes)
+        (
+            cost.requests(),
+            cost.read_bytes - crate::format::wal::HEADER_BYTES as u64
+        ),
+        "all but the check of the log"
     );
     assert!(seen.store_bytes > 1_000, "{seen:?}");
 }

@@ -3,8 +3,9 @@
 use super::{Proof, Wal};
 use crate::error::Result;
 use crate::format::{path, wal as codec};
-use crate::lsm::{Probe, ProbeEvent, ProbeStep};
+use crate::lsm::{Anchor, Probe, ProbeEvent, ProbeStep};
 use crate::store::GetOutcome;
+use crate::store::count::record_log_check;
 
 /// The outcome of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +33,10 @@ impl Wal {
                     let key = path::slot(self.id, slot);
                     let header = 0..codec::HEADER_BYTES as u64;
                     match self.bucket.get_range(&key, header).await? {
-                        GetOutcome::Found(_) => ProbeEvent::Found,
+                        GetOutcome::Found(header) => {
+                            record_log_check(header.bytes.len());
+                            ProbeEvent::Found
+                        }
                         GetOutcome::Missing { store_date } => {
                             missing_date = store_date;
                             let is_fresh = self.is_fresh(proof, store_date);
@@ -42,6 +46,9 @@ impl Wal {
                 }
                 ProbeStep::CheckAnchor(anchor) => {
                     if self.anchor_holds(anchor).await? {
+                        if let Anchor::Head { .. } = anchor {
+                            record_log_check(codec::HEADER_BYTES);
+                        }
                         proof.renew(missing_date);
                         ProbeEvent::AnchorHolds
                     } else {

@@ -30,8 +30,10 @@ pub struct StoreCounts {
     pub list: u64,
     /// Deletes.
     pub delete: u64,
-    /// Body bytes received.
+    /// Body bytes received, but for `log_check_bytes`.
     pub read_bytes: u64,
+    /// Body bytes that only proved a view current, which no cache can spare; 0 for a whole bucket.
+    pub log_check_bytes: u64,
     /// Body bytes sent, regardless of outcome.
     pub written_bytes: u64,
     /// Request waves; meaningless for a whole bucket.
@@ -61,6 +63,7 @@ impl Sub for StoreCounts {
             list: self.list.saturating_sub(earlier.list),
             delete: self.delete.saturating_sub(earlier.delete),
             read_bytes: self.read_bytes.saturating_sub(earlier.read_bytes),
+            log_check_bytes: self.log_check_bytes.saturating_sub(earlier.log_check_bytes),
             written_bytes: self.written_bytes.saturating_sub(earlier.written_bytes),
             waves: self.waves.saturating_sub(earlier.waves),
             memory_bytes: self.memory_bytes.saturating_sub(earlier.memory_bytes),
@@ -80,6 +83,8 @@ struct Counters {
     list: AtomicU64,
     delete: AtomicU64,
     read_bytes: AtomicU64,
+    /// A part of `read_bytes`.
+    log_check_bytes: AtomicU64,
     written_bytes: AtomicU64,
     /// The latest wave with a completed request.
     waves: AtomicU64,
@@ -124,6 +129,9 @@ impl RequestCounter {
     /// Returns the current counts.
     pub fn snapshot(&self) -> StoreCounts {
         let load = |cell: &AtomicU64| cell.load(Ordering::Relaxed);
+        let read_bytes = load(&self.0.read_bytes);
+        // A bucket without a `CountingLayer` counts no bytes.
+        let log_check_bytes = load(&self.0.log_check_bytes).min(read_bytes);
         StoreCounts {
             create: load(&self.0.create),
             put: load(&self.0.put),
@@ -131,7 +139,8 @@ impl RequestCounter {
             get_range: load(&self.0.get_range),
             list: load(&self.0.list),
             delete: load(&self.0.delete),
-            read_bytes: load(&self.0.read_bytes),
+            read_bytes: read_bytes - log_check_bytes,
+            log_check_bytes,
             written_bytes: load(&self.0.written_bytes),
             waves: load(&self.0.waves),
             memory_bytes: load(&self.0.memory_bytes),
@@ -150,15 +159,20 @@ impl RequestCounter {
 
 /// Records bytes served by the memory cache for the current request.
 pub(super) fn record_memory_hit(n_bytes: usize) {
-    record_hit(|counters| &counters.memory_bytes, n_bytes);
+    record_bytes(|counters| &counters.memory_bytes, n_bytes);
 }
 
 /// Records bytes served by the disk cache for the current request.
 pub(super) fn record_disk_hit(n_bytes: usize) {
-    record_hit(|counters| &counters.disk_bytes, n_bytes);
+    record_bytes(|counters| &counters.disk_bytes, n_bytes);
 }
 
-fn record_hit(cell: impl Fn(&Counters) -> &AtomicU64, n_bytes: usize) {
+/// Records that bytes which the current request has read from the store were those of a check of the log.
+pub fn record_log_check(n_bytes: usize) {
+    record_bytes(|counters| &counters.log_check_bytes, n_bytes);
+}
+
+fn record_bytes(cell: impl Fn(&Counters) -> &AtomicU64, n_bytes: usize) {
     // There is no counter outside a request.
     let _ =
         CURRENT.try_with(|counter| cell(&counter.0).fetch_add(n_bytes as u64, Ordering::Relaxed));

@@ -246,7 +246,7 @@ fn share(bytes: u64, coverage: &Coverage) -> f64 {
     }
 }
 
-/// Classifies a query by the source of most of its bytes. Even a hot one reads its freshness proof from the store.
+/// Classifies a query by the source of most of its bytes.
 fn temperature(coverage: &Coverage) -> Temperature {
     if share(coverage.memory_bytes, coverage) >= HOT_MEMORY_RATIO_MIN {
         Temperature::Hot

@@ -36,7 +36,7 @@ impl Account {
             rows_returned: rows.unwrap_or(0),
             store_reads: store.get + store.get_range,
             store_writes: store.create + store.put + store.list,
-            store_bytes_read: store.read_bytes,
+            store_bytes_read: store.read_bytes + store.log_check_bytes,
             store_bytes_written: store.written_bytes,
             ..Usage::default()
         });
