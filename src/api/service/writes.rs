@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
+use crate::config::LongText;
 use crate::engine::{FlushOutcome, IdempotencyKey, Operation, after_commit};
 use crate::error::{Error, Result};
 use crate::tenancy::{check_batch, existing};
@@ -146,7 +147,7 @@ impl Tenant {
         Ok(stats.map_or(0, |stats| stats.stored_bytes()))
     }
 
-    /// Checks the size of a batch, and signs it with the caller's name.
+    /// Checks the size of a batch, signs it with the caller's name, and gives it the server's rule for long texts.
     fn admit_batch(&self, batch: &mut WriteBatch) -> Result<()> {
         let n_documents = batch.upserts.len()
             + batch.patches.len()
@@ -154,6 +155,8 @@ impl Tenant {
             + batch.operations.as_ref().map_or(0, Vec::len);
         check_batch(self.quotas(), n_documents as u64)?;
         batch.author = self.author();
+        batch.unfilters_long_text =
+            self.caller().service().settings().long_text == LongText::Unfilter;
         Ok(())
     }
 }

@@ -58,6 +58,7 @@ fn options_without_embed(write: &WriteBatch) -> WriteBatch {
         distance_metric: write.distance_metric,
         default_metric: write.default_metric,
         indexes_new_text: write.indexes_new_text,
+        unfilters_long_text: write.unfilters_long_text,
         ..WriteBatch::default()
     }
 }

@@ -20,6 +20,11 @@ const NAMES_PER_PAGE: &str = "200";
 /// The length of texts in a list of results, and in documents that were asked for by id.
 const PREVIEW_CHARS: usize = 600;
 const DOCUMENT_CHARS: usize = 32_000;
+/// In place of `total`, which would count every document: each is near the query to some degree.
+const RANKED_BY_MEANING: &str = "these are the nearest documents by meaning, which may be unrelated, and facets count unrelated ones too; \
+                                 to count those that have the words, search with `semantic` 0";
+const NOTHING_SEARCHABLE: &str =
+    "no attribute is searchable: name the text attributes in `searchable` of write_documents";
 
 /// Lists the namespaces that you may read. A namespace is a collection of documents.
 #[derive(Deserialize, JsonSchema)]
@@ -109,10 +114,11 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
         .or_else(|| arguments.query.is_none().then(|| "id".to_owned()));
     let schema = tenant.describe().await?.schema;
     let semantic = arguments.semantic.map_or(Json::Bool(true), Json::from);
+    let may_use_meaning = arguments.query.is_some() && sort_by.is_none() && schema.has_embeddings();
+    let uses_meaning = may_use_meaning && arguments.semantic != Some(0.0);
+    let lacks_words = arguments.query.is_some() && !uses_meaning && !has_searchable(&schema);
     let search = match arguments.query {
-        Some(query) if sort_by.is_none() && schema.has_embeddings() => {
-            json!({"query": query, "semantic": semantic})
-        }
+        Some(query) if may_use_meaning => json!({"query": query, "semantic": semantic}),
         query => query.into(),
     };
     let mut body = json!({
@@ -125,10 +131,22 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
     });
     select_attributes(&mut body, &schema, arguments.attributes)?;
     let mut response = query(&tenant, &body).await?;
-    let mut result =
-        json!({"documents": take_documents(&mut response), "total": response["total"]});
+    let mut result = json!({"documents": take_documents(&mut response)});
+    if uses_meaning {
+        result["note"] = RANKED_BY_MEANING.into();
+    } else {
+        result["total"] = response["total"].take();
+    }
+    if lacks_words {
+        result["note"] = NOTHING_SEARCHABLE.into();
+    }
     add_remarks(&mut result, &response);
     fit(&result, "documents", PREVIEW_CHARS)
+}
+
+fn has_searchable(schema: &NamespaceSchema) -> bool {
+    let mut attributes = schema.attributes.values();
+    attributes.any(|attribute| attribute.full_text.is_some())
 }
 
 /// A document id.

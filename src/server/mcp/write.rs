@@ -31,17 +31,20 @@ pub(super) struct WriteDocuments {
     /// The ids of documents to delete.
     #[serde(default)]
     deletes: Vec<Id>,
-    /// Text attributes to make searchable.
+    /// Text attributes to make searchable, also without any other change. Defaults to those that this write adds.
     #[serde(default)]
     searchable: Vec<String>,
 }
 
 pub(super) async fn write_documents(caller: Caller, arguments: WriteDocuments) -> Result<Json> {
     let tenant = caller.admit(NamespaceName::parse(&arguments.namespace)?, Action::Write)?;
-    if arguments.upserts.is_empty() && arguments.patches.is_empty() && arguments.deletes.is_empty()
+    if arguments.upserts.is_empty()
+        && arguments.patches.is_empty()
+        && arguments.deletes.is_empty()
+        && arguments.searchable.is_empty()
     {
         return Err(Error::invalid(
-            "the write does nothing: expected `upserts`, `patches` or `deletes`",
+            "the write does nothing: expected `upserts`, `patches`, `deletes` or `searchable`",
         ));
     }
     let schema = existing(tenant.describe().await)?
@@ -52,17 +55,24 @@ pub(super) async fn write_documents(caller: Caller, arguments: WriteDocuments) -
         .iter()
         .map(|id| id.to_json(schema.id_kind))
         .collect();
-    let declarations = arguments.searchable.iter().filter_map(|name| match schema.get(name) {
-        None => Some((name, json!({"type": "string", "full_text_search": true}))),
-        Some(attribute) if attribute.full_text.is_some() => None,
-        Some(attribute) => Some((name, json!({"type": attribute.kind.to_string(), "full_text_search": true, "filterable": attribute.filterable}))),
-    });
+    let declarations = arguments
+        .searchable
+        .iter()
+        .filter_map(|name| match schema.get(name) {
+            None => Some((name, json!({"type": "string", "full_text_search": true}))),
+            Some(attribute) if attribute.full_text.is_some() => None,
+            Some(attribute) => Some((
+                name,
+                json!({"type": attribute.kind.to_string(), "full_text_search": true}),
+            )),
+        });
     let body = json!({"upsert_rows": arguments.upserts, "patch_rows": arguments.patches, "deletes": deletes, "schema": declarations.collect::<Json>()});
     let (WriteBody::Batch(batch), _reservation) = caller.parse(&body, parse_write).await? else {
         return Err(Error::internal("a write names a source"));
     };
     let batch = WriteBatch {
         default_metric: Some(DistanceMetric::Cosine),
+        indexes_new_text: arguments.searchable.is_empty(),
         ..*batch
     };
     let outcome = tenant.write(batch, None).await?;

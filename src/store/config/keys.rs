@@ -102,6 +102,7 @@ pub(super) const KEYS: &[Key] = keys![
     server.http,
     server.grpc,
     server.mcp,
+    server.long_text,
     server.metrics,
     server.replication_status,
     server.vecstore_wrap_list,

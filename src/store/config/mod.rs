@@ -33,7 +33,7 @@ pub use sections::{
     QuerySettings, RemoteSettings, RetentionSettings, ServerSettings, StorageSettings,
     TailSettings, VectorIndexSettings, WalSettings,
 };
-pub use server::{GrpcListen, McpMode};
+pub use server::{GrpcListen, LongText, McpMode};
 pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Price, Secret};
 
 /// The resolved, immutable settings. Serialises in the shape of the file, with secrets redacted.

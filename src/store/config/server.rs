@@ -47,6 +47,9 @@ pub struct ServerSettings {
     pub grpc: GrpcListen,
     /// The tools of assistants. Default `read_only`: a document may talk a model into a write.
     pub mcp: McpMode,
+    /// The effect of a written text that is too long for a filter. Default `refuse`: one document must not end the filters on its
+    /// attribute.
+    pub long_text: LongText,
     /// Whether `/metrics` is served. Default yes.
     pub metrics: bool,
     /// Whether `/v1/admin/replication` is served. Default yes.
@@ -75,6 +78,7 @@ impl Default for ServerSettings {
             http: true,
             grpc: GrpcListen::Auto,
             mcp: McpMode::ReadOnly,
+            long_text: LongText::Refuse,
             metrics: true,
             replication_status: true,
             vecstore_wrap_list: false,
@@ -149,6 +153,27 @@ impl Value for McpMode {
             "read_only" => Some(Self::ReadOnly),
             "read_write" => Some(Self::ReadWrite),
             "off" => Some(Self::Off),
+            _ => None,
+        }
+    }
+}
+
+/// The effect of a text that is too long for its filterable attribute.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LongText {
+    /// The document is refused.
+    Refuse,
+    /// The attribute becomes unfilterable.
+    Unfilter,
+}
+
+impl Value for LongText {
+    const EXPECTED_FORM: &'static str = "`refuse` or `unfilter`";
+    fn read(value: &RawValue) -> Option<Self> {
+        match value.text()? {
+            "refuse" => Some(Self::Refuse),
+            "unfilter" => Some(Self::Unfilter),
             _ => None,
         }
     }

@@ -263,8 +263,11 @@ pub struct WriteBatch {
     pub create_namespace: Option<bool>,
     /// Whether the write is refused if the namespace has a schema already.
     pub must_be_first: bool,
-    /// Whether the text attributes that `operations` add get full-text search.
+    /// Whether the text attributes that its documents add get full-text search.
     pub indexes_new_text: bool,
+    /// Whether a text that is too long for a filter makes its attribute unfilterable, instead of being refused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfilters_long_text: bool,
     /// `sharding.num_shards`, which is set after the write unless the namespace has it.
     pub num_shards: Option<u32>,
     /// `return_affected_ids`.

@@ -6,6 +6,7 @@ mod condition;
 mod embedding;
 mod expiry;
 mod infer;
+mod long_text;
 mod nested;
 mod normalize;
 mod rows;
@@ -101,12 +102,14 @@ pub fn bind(
     }
     let mut new_schema = schema::declare(current_schema, write.schema.as_ref(), write.casts_lists)?;
     check_prepared(&new_schema, write)?;
+    let declared_schema = write.indexes_new_text.then(|| new_schema.clone());
     let normalized_write = normalize::write(&mut new_schema, write, now)?;
     let write = normalized_write.as_deref().unwrap_or(write);
     let casts = casts(current_schema, &new_schema, write);
     let ids = bind_ids(&mut new_schema, write)?;
     let mut integers = infer::InferredIntegers::default();
     infer::infer(&mut new_schema, UPSERT_LABEL, &write.upserts, &mut integers)?;
+    long_text::unfilter(&mut new_schema, write, &write.upserts);
     let filter_patch: Option<Document> = write.patch_by_filter.as_ref().map(|patch| Document {
         id: RawValue::Null,
         attributes: patch.attributes.clone(),
@@ -116,9 +119,13 @@ pub fn bind(
         (PATCH_BY_FILTER_LABEL, filter_patch.as_slice()),
     ] {
         infer::infer(&mut new_schema, label, patches, &mut integers)?;
+        long_text::unfilter(&mut new_schema, write, patches);
         if !write.is_derived {
             refuse_vectors(&new_schema, label, patches)?;
         }
+    }
+    if let Some(declared_schema) = &declared_schema {
+        validator::index_new_text(declared_schema, &mut new_schema);
     }
     let metric = write.metric_for(&new_schema);
     NewVectors::new(current_schema, format_level).admit(current_schema, &mut new_schema)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::infer::{self, InferredIntegers};
 use super::normalize::Normalizer;
 use super::vectors::NewVectors;
-use super::{rows, schema};
+use super::{long_text, rows, schema};
 use crate::error::Result;
 use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
 use crate::types::{AttributeType, DocId, FullText, NamespaceSchema, ScalarType, Timestamp};
@@ -63,6 +63,7 @@ impl<'a> Validator<'a> {
         if self.write.indexes_new_text {
             index_new_text(&self.schema, &mut new_schema);
         }
+        long_text::unfilter(&mut new_schema, self.write, &documents);
         self.new_vectors.admit(&self.schema, &mut new_schema)?;
         finalize(&mut new_schema, self.write)?;
         let mut set_rows = is_patch.then(BTreeMap::new);
@@ -80,7 +81,7 @@ impl<'a> Validator<'a> {
 }
 
 /// Gives full-text search to the text attributes that were inferred just now. They stay filterable.
-fn index_new_text(old_schema: &NamespaceSchema, new_schema: &mut NamespaceSchema) {
+pub(super) fn index_new_text(old_schema: &NamespaceSchema, new_schema: &mut NamespaceSchema) {
     for (name, attribute) in &mut new_schema.attributes {
         if attribute.kind == AttributeType::Scalar(ScalarType::String)
             && old_schema.get(name).is_none()
