@@ -132,6 +132,14 @@ impl Language {
             Self::Turkish => "turkish",
         }
     }
+
+    /// Whether its stop words need a newer format level. An older server would keep them, under the same analysis.
+    pub(super) fn has_later_stopwords(self) -> bool {
+        matches!(
+            self,
+            Self::Arabic | Self::Greek | Self::Romanian | Self::Tamil | Self::Turkish
+        )
+    }
 }
 
 /// Analyzer settings. An index serves only searches with identical settings.

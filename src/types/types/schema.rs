@@ -131,9 +131,20 @@ impl NamespaceSchema {
     /// The format level that introduced embeddings and lists of vectors.
     pub const EMBEDDINGS_LEVEL: u16 = 7;
 
+    /// The format level that introduced the stop words of Arabic, Greek, Romanian, Tamil and Turkish.
+    pub const STOPWORDS_LEVEL: u16 = 9;
+
     /// The format level that a reader must support: an older one would return hidden documents, or take the schema for damage.
     pub fn level(&self) -> u16 {
-        if self.has_embeddings() || self.has_multi_vectors() {
+        let mut texts = self
+            .attributes
+            .values()
+            .filter_map(|attribute| attribute.full_text);
+        if texts.any(|text| {
+            text.analysis.remove_stopwords && text.analysis.language.has_later_stopwords()
+        }) {
+            Self::STOPWORDS_LEVEL
+        } else if self.has_embeddings() || self.has_multi_vectors() {
             Self::EMBEDDINGS_LEVEL
         } else if self.attributes.values().any(|attribute| attribute.optional) {
             Self::OPTIONAL_VECTORS_LEVEL
