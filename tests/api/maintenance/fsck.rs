@@ -96,7 +96,7 @@ impl Layer for HookedBucket {
     }
 }
 
-/// What a server does.
+/// An action of a server.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Write,
