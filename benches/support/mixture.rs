@@ -1,7 +1,7 @@
 //! Deterministic vectors that imitate learned embeddings.
 
 /// Normally distributed numbers (splitmix64, Box and Muller 1958).
-struct Normal(u64);
+pub(crate) struct Normal(pub(crate) u64);
 
 impl Normal {
     fn word(&mut self) -> u64 {
@@ -21,7 +21,8 @@ impl Normal {
         length * (std::f64::consts::TAU * self.share()).cos()
     }
 
-    fn vector(&mut self, scale: &[f64]) -> Vec<f64> {
+    /// A number for each of these deviations.
+    pub(crate) fn vector(&mut self, scale: &[f64]) -> Vec<f64> {
         scale.iter().map(|scale| scale * self.draw()).collect()
     }
 }

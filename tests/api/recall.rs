@@ -15,6 +15,7 @@ use super::app;
 use super::rig::Rig;
 use super::text::{ask, ranked};
 
+mod filters;
 #[path = "../../benches/support/mixture.rs"]
 mod mixture;
 

@@ -23,6 +23,9 @@ const SORTED_CENTROID_BLOCKS: usize = 32;
 /// Maximum error of a centroid's estimated distance, relative to that of its row codes, for skipping the exact distance.
 const CENTROID_ERROR_RATIO_MAX: f32 = 0.3;
 
+/// A query is far from a cluster beyond this many times the mean squared distance of the cluster's rows from their centroid.
+const FAR_DISTANCE_RATIO: f32 = 2.5;
+
 /// A cluster to probe.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ClusterProbe {
@@ -36,6 +39,17 @@ pub struct ClusterProbe {
     pub(super) distance: f32,
     /// Lower bound on the distance of any row in the cluster.
     pub(super) bound: f32,
+    /// Whether the query lies far outside the cluster, unlike the pilots that calibrate an index.
+    pub(super) is_far: bool,
+    /// The position among all probes of a search, once it is selected.
+    pub(super) rank: u32,
+}
+
+impl ClusterProbe {
+    /// The number of probes up to and including this one if it is far; otherwise 0.
+    pub(super) fn far_depth(&self) -> u32 {
+        u32::from(self.is_far) * (self.rank + 1)
+    }
 }
 
 /// The state of one query's ranking.
@@ -262,6 +276,8 @@ impl<'a> Scorer<'a> {
             centroid_distance,
             distance: distance - self.spread_discount(spread) + bias,
             bound: self.bound(distance, radius),
+            is_far: centroid_distance > FAR_DISTANCE_RATIO * spread * spread,
+            rank: 0,
         }
     }
 

@@ -70,6 +70,7 @@ struct QueuedRow<'a> {
     row: &'a [u8; 4],
     code: &'a [u8],
     centroid_distance: f32,
+    far_depth: u32,
     /// Sampling weight of a rejected row; 0 for a match.
     sample_weight: u32,
 }
@@ -181,6 +182,7 @@ impl<'a> Scan<'a> {
                 row,
                 code,
                 centroid_distance: probe.centroid_distance,
+                far_depth: probe.far_depth(),
                 sample_weight,
             });
         }
@@ -222,6 +224,7 @@ impl<'a> Scan<'a> {
                         *estimate,
                         deviations,
                         (self.index, u32::from_le_bytes(*batch[*position].row)),
+                        batch[*position].far_depth,
                     ),
                     rows => rejected_sample.push((estimate.distance, rows)),
                 }

@@ -107,6 +107,9 @@ pub struct Search {
 const NEAREST_PROBES_MIN: usize = 64;
 const NEAREST_PROBES_DIVISOR: usize = 16;
 
+/// A search probes this many times the clusters up to the last far one that has yielded one of the nearest rows.
+const FAR_DEPTH_FACTOR: usize = 3;
+
 #[derive(Debug)]
 struct IndexProgress {
     target: SearchTarget,
@@ -148,6 +151,9 @@ impl Search {
     /// Each index gets a quota of clusters for its share of the nearest rows. The globally nearest clusters, as many as all
     /// quotas together, are added in case the neighbours are concentrated in one index. The global ranking alone would starve
     /// an index with wide clusters, whose centroids are never near.
+    ///
+    /// The quotas hold for queries among the rows. A query far from all matches is nearest to rows at the rims of many clusters, so
+    /// that search also goes on while its later clusters yield such rows.
     pub fn clusters(&mut self) -> Option<Vec<ClusterProbe>> {
         let open_indexes =
             (0..self.indexes.len()).filter(|index| !self.indexes[*index].is_probing_done);
@@ -160,15 +166,17 @@ impl Search {
             quotas[*index] = counts.for_match_share.saturating_sub(n_selected);
         }
         let total_quota: usize = quotas.iter().sum();
-        if total_quota == 0 {
-            return None;
-        }
-        // Grow by at least half to keep the number of rounds low.
         let total_selected: usize = open_indexes
             .iter()
             .map(|(index, _)| self.indexes[*index].ranking.n_selected())
             .sum();
-        let max_probes = total_quota.max(total_selected / 2);
+        let far_quota =
+            (FAR_DEPTH_FACTOR * self.results.shortlist.far_depth()).saturating_sub(total_selected);
+        if total_quota == 0 && far_quota == 0 {
+            return None;
+        }
+        // Grow by at least half to keep the number of rounds low.
+        let max_probes = total_quota.max(far_quota).max(total_selected / 2);
         let mut probes = Vec::new();
         for (index, counts) in open_indexes {
             let IndexProgress {
@@ -179,6 +187,7 @@ impl Search {
                 counts
                     .for_all_neighbours
                     .saturating_sub(n_selected)
+                    .max(far_quota)
                     .max(n_selected / 2),
             );
             probes.extend(ranking.nearest_remaining(
@@ -197,7 +206,8 @@ impl Search {
             *quota -= usize::from(is_within_quota);
             is_within_quota || rank <= max_probes
         });
-        for probe in &probes {
+        for (probe, rank) in probes.iter_mut().zip(total_selected as u32..) {
+            probe.rank = rank;
             self.indexes[probe.index as usize]
                 .ranking
                 .mark_selected(probe.cluster);
@@ -332,7 +342,7 @@ impl Search {
             if let Some(code) = code(row_slot) {
                 let estimate = query.estimate(code, centroid_distances[position]);
                 if estimate.least(query.deviations()) <= shortlist.threshold() {
-                    shortlist.push(estimate, query.deviations(), (index, row_slot.row));
+                    shortlist.push(estimate, query.deviations(), (index, row_slot.row), 0);
                 }
             }
         }
@@ -359,7 +369,7 @@ impl Search {
             if let Some(code) = codes.get(start..start + row_bytes) {
                 let estimate = query.estimate(code, centroid_distance);
                 if estimate.least(query.deviations()) <= shortlist.threshold() {
-                    shortlist.push(estimate, query.deviations(), (index, row_slot.row));
+                    shortlist.push(estimate, query.deviations(), (index, row_slot.row), 0);
                 }
             }
         }

@@ -25,6 +25,8 @@ pub(super) struct ShortlistEntry {
     lower_bound: f32,
     /// The index, and the row within it.
     pub(super) row: (u32, u32),
+    /// The [`far_depth`](super::ClusterProbe::far_depth) of its probe, if it had one.
+    far_depth: u32,
 }
 
 impl Shortlist {
@@ -55,7 +57,13 @@ impl Shortlist {
 
     /// Adds a row, assuming an error of at most `deviations` standard deviations.
     #[inline(always)]
-    pub(super) fn push(&mut self, estimate: Estimate, deviations: f32, row: (u32, u32)) {
+    pub(super) fn push(
+        &mut self,
+        estimate: Estimate,
+        deviations: f32,
+        row: (u32, u32),
+        far_depth: u32,
+    ) {
         let Estimate {
             distance,
             deviation,
@@ -69,10 +77,21 @@ impl Shortlist {
             distance,
             lower_bound,
             row,
+            far_depth,
         });
         if self.rows.len() >= 2 * self.max_rows {
             self.prune();
         }
+    }
+
+    /// The number of probes up to the last far one that has yielded one of the nearest rows.
+    pub(super) fn far_depth(&self) -> usize {
+        let threshold = self.threshold();
+        let nearest = self.rows.iter().filter(|entry| entry.distance <= threshold);
+        nearest
+            .map(|entry| entry.far_depth as usize)
+            .max()
+            .unwrap_or(0)
     }
 
     fn prune(&mut self) {

@@ -5,6 +5,9 @@
 //! recall. The rule needs no model of distances, so it holds for every metric, under filters, and for queries unlike the rows.
 //!
 //! In a search of several indexes, the best rows are those of all, and each index counts its own late ones.
+//!
+//! A filter that follows the vectors can reject the whole region of the query. An index may then have no best row, and so no late one,
+//! only because its matches are still ahead. There the rejected rows that are as near as the best ones show how far the search has come.
 
 /// The share of the miss rate that pilots may lose in unprobed leaves. Short queries, which are unlike the rows, lose twice as much
 /// on text embeddings.
@@ -20,6 +23,15 @@ const NEIGHBOUR_EXPONENT: f32 = 0.4;
 /// An index counts as holding at least this part of an even share of the best rows, and this part of all.
 const MIN_PART_OF_EVEN_SHARE: f32 = 0.5;
 const MIN_SHARE: f32 = 0.05;
+
+/// A filter avoids the query's region of an index if an independent one would have left this many times the best rows that it has
+/// there, and so many more.
+const AVOIDANCE_FACTOR: f32 = 2.0;
+const AVOIDANCE_MARGIN: f32 = 8.0;
+/// The most matches that a rejected row stands for in that test, so that a few deleted rows prove nothing.
+const MAX_ODDS: f32 = 4.0;
+/// The share of late ones among the rejected rows up to which a search has passed them. At a half, small indexes stop too early.
+const MAX_LATE_REJECTED_SHARE: f32 = 0.25;
 
 /// Maximum leaves of a round, which a caller holds at once.
 const MAX_ROUND_LEAVES: usize = 512;
@@ -79,6 +91,26 @@ pub(super) fn max_patience(n_probed: usize, late_share: f32, joint_late_share: f
         return 0.0;
     }
     n_probed as f32 / (1.0 + late_share * witnesses(CALIBRATED_K) as f32)
+}
+
+/// The estimated numbers of rows in an index that are as near as the best ones, and that the filter has rejected.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RejectedCounts {
+    pub(super) all: u32,
+    pub(super) late: u32,
+}
+
+impl RejectedCounts {
+    /// Whether they are out of proportion to the index's best rows, given the share of all its rows that match.
+    pub(super) fn outnumber(self, n_witnesses: usize, selectivity: f32) -> bool {
+        let odds = (selectivity / (1.0 - selectivity).max(0.0)).min(MAX_ODDS);
+        self.all as f32 * odds > AVOIDANCE_FACTOR * n_witnesses as f32 + AVOIDANCE_MARGIN
+    }
+
+    /// Whether so many are late that the search has not yet passed them.
+    pub(super) fn are_still_found(self) -> bool {
+        share(self.late, self.all) > MAX_LATE_REJECTED_SHARE
+    }
 }
 
 /// The patience at which pilot queries miss 1/2, 1/4 and so on of their neighbours.

@@ -146,8 +146,12 @@ pub(super) async fn search(
         directories.push(Arc::clone(leaves.directory()));
         scanned_indexes.push(ScannedIndex::new(index, leaves, probe, parts, miss_rate));
     }
+    let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
+    for (position, (.., probe)) in probed.iter().enumerate() {
+        search.set_selectivity(position, probe.selectivity);
+    }
     let scan = LeafScan {
-        search: JointSearch::new(directories, nearest.vector, nearest.k, miss_rate),
+        search,
         indexes: scanned_indexes,
     };
     let scan = span.scope(pin!(complete(scan, first_part))).await?;

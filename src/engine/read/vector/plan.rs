@@ -34,6 +34,8 @@ pub(in crate::read) struct IndexProbe {
     pub(in crate::read) neighbours: f64,
     /// The share of a search's probes that it needs beside the other indexes, which hold some of those rows.
     pub(in crate::read) depth: f64,
+    /// The share of its rows that match.
+    pub(in crate::read) selectivity: f32,
 }
 
 impl IndexProbe {
@@ -76,7 +78,7 @@ impl VectorPlan {
             {
                 continue;
             }
-            probed.push((index, rows));
+            probed.push((index, rows, matching));
             (total_rows, total_matching) = (total_rows + rows, total_matching + matching);
             for (member, count) in reader.members().iter().zip(counts) {
                 if plan.indexed_matches.len() <= member.position {
@@ -85,8 +87,9 @@ impl VectorPlan {
                 plan.indexed_matches[member.position] += count;
             }
         }
-        let probe = |(index, rows): (usize, u64)| IndexProbe {
+        let probe = |(index, rows, matching): (usize, u64, usize)| IndexProbe {
             index,
+            selectivity: matching as f32 / rows.max(1) as f32,
             neighbours: k as f64 * total_rows as f64 / total_matching as f64,
             depth: (rows as f64 / total_rows as f64)
                 .powf(DEPTH_EXPONENT)

@@ -2,6 +2,7 @@
 
 mod centroids;
 mod search;
+pub(crate) mod topics;
 
 use crate::clustering::rng::SplitMix64;
 use crate::kernel::tests::Numbers;

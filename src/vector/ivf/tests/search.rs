@@ -1,4 +1,5 @@
 mod bias;
+mod far;
 mod order;
 mod scattered;
 mod short_queries;

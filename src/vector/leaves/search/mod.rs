@@ -2,6 +2,7 @@
 //!
 //! Owns: the rounds of probes, the scan and the shortlist. Must not know: how an index was built. Read first: [`JointSearch`].
 
+mod rejected;
 mod scan;
 mod shortlist;
 
@@ -56,6 +57,12 @@ impl JointSearch {
         }
     }
 
+    /// Tells the share of an index's rows that match. Without it, a narrow filter is taken for one that avoids the query's
+    /// region, and the search probes more than it needs to.
+    pub fn set_selectivity(&mut self, index: usize, selectivity: f32) {
+        self.scans[index].selectivity = selectivity;
+    }
+
     /// For each index, the leaves that [`Self::scan`] needs next; `None` once the search is complete.
     pub fn next_round(&mut self) -> Option<Vec<Vec<u32>>> {
         self.shortlist
@@ -67,7 +74,7 @@ impl JointSearch {
     }
 
     /// For each index, the number of leaves that are probed after the next round. It stays the same where the stop rule holds.
-    fn round_ends(&self) -> Vec<usize> {
+    fn round_ends(&mut self) -> Vec<usize> {
         let shortlist = &self.shortlist;
         let n_probed: Vec<usize> = self.scans.iter().map(|scan| scan.n_scanned).collect();
         if shortlist.k() == 0 {
@@ -83,19 +90,37 @@ impl JointSearch {
             .map(|(ranks, n_probed)| stop::share(stop::count_late(ranks, n_probed), n_witnesses))
             .collect();
         let joint_late_share = late_shares.iter().sum();
-        let round_end = |((scan, ranks), late_share): ((&IndexScan, &Vec<u32>), f32)| {
+        let n_indexes = self.scans.len();
+        let round_end = |((scan, ranks), late_share): ((&mut IndexScan, &Vec<u32>), f32)| {
+            let n_probed = scan.n_scanned;
             let own_share = stop::share(ranks.len() as u32, n_witnesses);
-            let patience = scan.patience * factor * stop::share_factor(own_share, self.scans.len());
-            if patience <= stop::max_patience(scan.n_scanned, late_share, joint_late_share) {
-                scan.n_scanned
-            } else if self.scans.len() == 1 {
-                stop::earliest_stop(ranks, scan.n_scanned, patience)
-            } else {
+            let patience = scan.patience * stop::share_factor(own_share, n_indexes);
+            let max_patience = stop::max_patience(n_probed, late_share, joint_late_share);
+            if patience * factor > max_patience {
                 // The rows of other indexes may displace the late ones of this one.
-                stop::next_round_end(scan.n_scanned)
+                return match n_indexes {
+                    1 => stop::earliest_stop(ranks, n_probed, patience * factor),
+                    _ => stop::next_round_end(n_probed),
+                };
+            }
+            let rejected = scan
+                .rejected_rows
+                .count(shortlist.witness_distance(), n_probed);
+            if !rejected.outnumber(ranks.len(), scan.selectivity) {
+                return n_probed;
+            }
+            let n_near = rejected.all as f32 + n_witnesses as f32;
+            let neighbours = shortlist.k() as f32 * n_near / n_witnesses.max(1) as f32;
+            let goes_on = scan.rank_thoroughly() == n_probed
+                || rejected.are_still_found()
+                || patience * stop::neighbour_factor(neighbours) > max_patience;
+            if goes_on {
+                stop::next_round_end(n_probed)
+            } else {
+                n_probed
             }
         };
-        let indexes = self.scans.iter().zip(&ranks).zip(late_shares);
+        let indexes = self.scans.iter_mut().zip(&ranks).zip(late_shares);
         indexes.map(round_end).collect()
     }
 

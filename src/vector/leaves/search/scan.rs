@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::rejected::RejectedRows;
 use super::shortlist::{Hit, Shortlist};
 use crate::ivf::{SearchWork, deviations};
 use crate::kernel::{self, prefetch};
@@ -24,6 +25,9 @@ pub(super) struct IndexScan {
     pub(super) n_scanned: usize,
     round_end: usize,
     n_blocks: usize,
+    /// The share of all rows that match.
+    pub(super) selectivity: f32,
+    pub(super) rejected_rows: RejectedRows,
 }
 
 /// A block to scan, with the probe of its leaf.
@@ -53,6 +57,8 @@ impl IndexScan {
             n_scanned: 0,
             round_end: 0,
             n_blocks: 0,
+            selectivity: 1.0,
+            rejected_rows: RejectedRows::default(),
         }
     }
 
@@ -61,6 +67,12 @@ impl IndexScan {
         let round = self.upcoming(end - self.n_scanned);
         self.round_end = self.n_scanned + round.len();
         round
+    }
+
+    /// Ranks the remaining leaves thoroughly, unless that was done. Returns the number that was probed before.
+    pub(super) fn rank_thoroughly(&mut self) -> usize {
+        self.probes
+            .rank_thoroughly(&self.directory, &self.query, self.n_scanned)
     }
 
     pub(super) fn upcoming(&mut self, count: usize) -> Vec<u32> {
@@ -96,7 +108,7 @@ impl IndexScan {
     }
 
     fn scan_blocks(
-        &self,
+        &mut self,
         blocks: &[ProbedBlock<'_>],
         shortlist: &mut Shortlist,
         is_match: &mut dyn FnMut(u32) -> bool,
@@ -133,7 +145,9 @@ impl IndexScan {
                         + 2.0 * ROUNDING * centroid_distance,
                     rank: probed_block.rank,
                 };
-                shortlist.offer(hit, is_match);
+                if shortlist.offer(hit, is_match) {
+                    self.rejected_rows.offer(hit, shortlist.witness_distance());
+                }
             }
         }
     }

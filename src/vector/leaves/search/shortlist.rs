@@ -136,18 +136,20 @@ impl Shortlist {
         ranks
     }
 
-    /// Keeps a hit if it would be a candidate or a witness, and its row matches.
+    /// Keeps a hit if it would be a candidate or a witness, and its row matches. Returns whether only the filter has kept it out.
     #[inline]
-    pub(super) fn offer(&mut self, hit: Hit, is_match: &mut dyn FnMut(u32) -> bool) {
+    pub(super) fn offer(&mut self, hit: Hit, is_match: &mut dyn FnMut(u32) -> bool) -> bool {
         if hit.distance < self.overflow_distance
             && (hit.is_within(self.threshold()) || hit.distance <= self.witnesses.value())
         {
             self.n_tested += 1;
-            if is_match(hit.row) {
-                self.n_matched += 1;
-                self.push(hit);
+            if !is_match(hit.row) {
+                return true;
             }
+            self.n_matched += 1;
+            self.push(hit);
         }
+        false
     }
 
     fn push(&mut self, hit: Hit) {

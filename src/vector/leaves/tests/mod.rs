@@ -2,6 +2,7 @@
 
 mod build;
 mod damage;
+mod filters;
 mod joint;
 mod search;
 
