@@ -120,17 +120,20 @@ async fn repeated_strong_query_of_a_directory_comes_to_be_served_wholly_by_the_c
                 cost["cache_hit_ratio"].as_f64() < Some(1.0),
                 "{query}: {cost}"
             );
-            rig.query(query.clone()).await;
-            let cost = rig.query(query.clone()).await["performance"].take();
-            assert!(
-                cost["store_gets"].as_u64() > Some(0),
-                "the log is checked: {cost}"
-            );
             let expected = json!({"cache_temperature": "hot", "store_bytes": 0, "result_cached": !disable_cache});
-            assert!(
-                cost["cache_hit_ratio"] == 1.0 && includes(&cost, &expected),
-                "{query}: {cost}"
-            );
+            // One of the first queries has the segment's codes loaded.
+            let (mut n_queries, mut n_hot_in_a_row) = (0, 0);
+            while n_hot_in_a_row < 10 {
+                let cost = rig.query(query.clone()).await["performance"].take();
+                assert!(
+                    cost["store_gets"].as_u64() > Some(0),
+                    "the log is checked: {cost}"
+                );
+                let is_hot = cost["cache_hit_ratio"] == 1.0 && includes(&cost, &expected);
+                n_hot_in_a_row = if is_hot { n_hot_in_a_row + 1 } else { 0 };
+                n_queries += 1;
+                assert!(n_queries < 200, "{query}: {cost}");
+            }
         }
     }
 }
