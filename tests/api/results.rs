@@ -104,24 +104,24 @@ async fn result_cache_stays_within_its_memory_and_can_be_turned_off() {
 async fn repeated_strong_query_of_a_directory_comes_to_be_served_wholly_by_the_cache() {
     let folder = tempfile::tempdir().expect("a folder");
     let bucket = LocalBucket::open(folder.path()).await.expect("a bucket");
-    let mut rig = Rig::on(Arc::new(bucket), |_| {});
-    rig.write(books(0..2_000, 1)).await;
-    rig.post("flush").await;
+    let mut writer = Rig::on(Arc::new(bucket), |_| {});
+    writer.write(books(0..2_000, 1)).await;
+    writer.post("flush").await;
     for rank_by in [
         json!(["vector", "ANN", [7.2, 1]]),
         json!(["title", "BM25", "number7"]),
         json!(["edition", "desc"]),
     ] {
-        for disable_cache in [false, true] {
-            rig.restart().await;
-            let query = json!({"rank_by": rank_by, "limit": 10, "include_attributes": ["title"], "disable_cache": disable_cache});
+        for cache_bytes in [0, 1 << 20] {
+            let rig = writer.another_with(|options| options.result_cache_bytes = cache_bytes);
+            let query = json!({"rank_by": rank_by, "limit": 10, "include_attributes": ["title"]});
             let cost = rig.query(query.clone()).await["performance"].take();
             assert!(
                 cost["cache_hit_ratio"].as_f64() < Some(1.0),
                 "{query}: {cost}"
             );
-            let expected = json!({"cache_temperature": "hot", "store_bytes": 0, "result_cached": !disable_cache});
-            // One of the first queries has the segment's codes loaded.
+            let expected = json!({"cache_temperature": "hot", "store_bytes": 0, "result_cached": cache_bytes > 0});
+            // Loads that the first queries start may count towards later ones.
             let (mut n_queries, mut n_hot_in_a_row) = (0, 0);
             while n_hot_in_a_row < 10 {
                 let cost = rig.query(query.clone()).await["performance"].take();

@@ -2,6 +2,7 @@
 
 use axum::http::header;
 use elacsym::types::DistanceMetric::EuclideanSquared;
+use elacsym::types::NamespaceName;
 use elacsym::vector::{PreparedQuery, TopK};
 use serde_json::{Value, json};
 
@@ -192,7 +193,15 @@ async fn recall_holds_if_a_filter_admits_only_large_topics_far_from_the_query() 
         .await;
     for is_compacted in [false, true] {
         if is_compacted {
-            corpus.rig.compact_into_vector_index().await;
+            // Over HTTP, a long compaction would go on in the background.
+            let name = NamespaceName::parse("t").expect("a name");
+            corpus
+                .rig
+                .engine
+                .compact(&name, false)
+                .await
+                .expect("a compaction");
+            assert!(!corpus.rig.keys(".vix").await.is_empty(), "no vector index");
         }
         let ask = async |rig: &Rig, query| query_with(rig, query, json!(["topic", "Lt", 3])).await;
         let topics = (3..TOPICS).cycle().take(n_rows as usize / 500 + 100);
