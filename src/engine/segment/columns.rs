@@ -216,8 +216,11 @@ impl SegmentReader {
             rows,
             results: Vec::new(),
         };
-        // The first step only requests ranges.
-        let mut n_bytes = 0;
+        // A scan filters and scores, which can take any time however small the compressed columns are.
+        let is_scan = matches!(purpose, Purpose::Scan(_));
+        // The first step only requests ranges, unless the segment has none of the columns.
+        let is_done_at_once = is_scan && files.footer.column_bytes(attrs, with_id) == 0;
+        let mut n_bytes = if is_done_at_once { u64::MAX } else { 0 };
         loop {
             let map_batch = Arc::clone(&map_batch);
             let decode = move || {
@@ -230,8 +233,12 @@ impl SegmentReader {
                 return Ok(window.results);
             };
             let bytes = self.parquet(files, &ranges, purpose).await?;
-            // Allow for expansion on decompression.
-            n_bytes += 4 * bytes.iter().map(|bytes| bytes.len() as u64).sum::<u64>();
+            n_bytes = if is_scan {
+                u64::MAX
+            } else {
+                // Allow for expansion on decompression.
+                n_bytes + 4 * bytes.iter().map(|bytes| bytes.len() as u64).sum::<u64>()
+            };
             window.read.feed(ranges, bytes)?;
         }
     }
