@@ -77,16 +77,19 @@ impl ComputePool {
         Ok(self)
     }
 
-    /// Adds as many threads again for demoted tenants, which run only on idle cores. Demotion follows a tenant's past, so this also
-    /// adds spare threads, on which others start at once when its first long jobs hold the pool.
-    ///
-    /// Errors: `Internal` if a thread cannot start.
-    pub fn with_fairness(mut self) -> Result<Self> {
+    /// Adds spare threads, on which other tenants start at once when the long jobs of one hold the pool. Demotion comes too late for
+    /// that, since it follows a tenant's past. Errors: `Internal` if a thread cannot start.
+    pub fn with_spares(mut self) -> Result<Self> {
         self.default_share = Some(CpuShare::default());
         for idx in 0..SPARE_THREADS {
             let thread = self.spawn(format!("compute-spare-{idx}"), Worker::Spare, || {})?;
             self.spare_threads.push(thread);
         }
+        Ok(self)
+    }
+
+    /// Adds as many threads again for demoted tenants, which run only on idle cores. Errors: `Internal` if a thread cannot start.
+    pub fn with_fairness(mut self) -> Result<Self> {
         self.demoted_pool = Some(Box::new(Self::start(
             self.n_threads(),
             "demoted",
@@ -466,7 +469,7 @@ mod tests {
 
     #[tokio::test]
     async fn tenant_that_fills_all_threads_and_the_queue_does_not_delay_another() {
-        let pool = pool(2).with_fairness().expect("threads start");
+        let pool = pool(2).with_spares().expect("threads start");
         let endless_job = || std::iter::repeat_with(checkpoint).any(|()| false);
         let flood = pool.run_many(vec![endless_job; 4 * QUEUE_JOBS_PER_THREAD]);
         let mut flood = Box::pin(CpuShare::scope(Some(CpuShare::default()), flood));

@@ -51,7 +51,14 @@ impl Tenant<'_> {
     }
 
     fn write(&self, body: Value) {
-        self.expect("POST /v2/namespaces/*", &body, 200, "");
+        self.prepare("POST /v2/namespaces/*", &body);
+    }
+
+    /// Sends a request that may be repeated, since an unoptimized build can miss a short timeout.
+    fn prepare(&self, route: &str, body: &Value) {
+        let mut answers = (0..10).map(|_| answer(&mut self.open(route, body)));
+        let last = answers.find(|(status, _)| *status != 503);
+        assert!(matches!(last, Some((200, _))), "{route}: {last:?}");
     }
 }
 
@@ -64,7 +71,13 @@ impl Scene {
     }
 
     fn with_settings(settings: &[(&str, &str)]) -> Self {
-        let defaults = [("ELACSYM_COMPUTE__THREADS", "2"), (REQUEST_TIMEOUT, "300s")];
+        // A demoted tenant would never finish on a machine without an idle core.
+        let fairness = if is_prompt() { "true" } else { "false" };
+        let defaults = [
+            ("ELACSYM_COMPUTE__THREADS", "2"),
+            ("ELACSYM_COMPUTE__FAIRNESS", fairness),
+            (REQUEST_TIMEOUT, "300s"),
+        ];
         let server = Server::with_settings(&[&defaults, settings].concat());
         let rows =
             json!({"upsert_rows": [{"id": 1, "t": "calm"}], "schema": {"t": text(json!(true))}});
@@ -156,13 +169,13 @@ impl Scene {
                 for request in &mut requests {
                     let (status, text) = answer(request);
                     assert!(
-                        status == 503 && text.contains("timeout"),
+                        status == 503 && text.contains("timed out"),
                         "{status} {text:.1000}"
                     );
                 }
             });
         } else {
-            // Without searches so far, nothing has demoted the tenant.
+            // Until both jobs have surely begun.
             while self.cpu_ms() < cpu_before_ms + 700 && requests.iter().all(is_unanswered) {
                 thread::sleep(PAUSE);
             }
@@ -353,6 +366,9 @@ fn endless_query_leaves_a_thread_to_others_and_ends_with_its_request() {
     let nearest = json!(["v", "kNN", vec![[1]; 1_024]]);
     let query = json!({"rank_by": nearest, "filters": ["id", "Gte", 0], "limit": 1});
     scene.expect_cancellation(&late, &query);
+    // In a segment these vectors compress to almost nothing.
+    late.prepare("POST /v1/namespaces/*/flush", &json!({}));
+    scene.expect_cancellation(&late, &query);
 
     let edits = json!({"max_edit_distance": [{"min_query_chars": 6, "distance": 1}]});
     let fuzzy = |word: String| json!(["t", "Fuzzy", word.repeat(250), edits]);
@@ -389,15 +405,20 @@ fn endless_query_leaves_a_thread_to_others_and_ends_with_its_request() {
             json!({"upsert_rows": [{"id": 1, "t": "a ".repeat(200_000)}], "schema": schema}),
         );
         // The first search indexes the text, which is bounded and serves later ones.
-        tenant.expect(
-            QUERY,
-            &json!({"rank_by": ["t", "BM25", "a"], "limit": 1}),
-            200,
-            "",
-        );
+        tenant.prepare(QUERY, &json!({"rank_by": ["t", "BM25", "a"], "limit": 1}));
         query["limit"] = json!(1);
         scene.expect_cancellation(&tenant, &query);
     }
+
+    // A segment that is small enough to be scanned on the event loop, if the filter were cheap.
+    let tenant = scene.tenant("dictionary");
+    let row = |(id, word): (usize, &String)| json!({"id": id, "t": format!("{word}{}", "z".repeat(4_000))});
+    let rows = Vec::from_iter(words(0..12).iter().enumerate().map(row));
+    let schema = json!({"t": {"type": "string", "filterable": true, "fuzzy": true}});
+    tenant.write(json!({"upsert_rows": rows, "schema": schema}));
+    tenant.prepare("POST /v1/namespaces/*/flush", &json!({}));
+    let query = json!({"filters": ["Or", fuzzy_filters], "limit": 1});
+    scene.expect_cancellation(&tenant, &query);
 }
 
 #[test]
