@@ -61,6 +61,8 @@ mod relevance;
 mod results;
 mod rig;
 mod search;
+#[path = "../harness/skip.rs"]
+mod skip;
 #[path = "../../benches/support/slow.rs"]
 mod slow;
 mod snapshots;

@@ -19,7 +19,7 @@ const BATCH: usize = 500;
 pub(super) fn data(test: &str, variable: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(variable);
     if folder.is_none() {
-        println!("SKIPPED {test}: {variable} unset");
+        crate::skip::skip(test, format_args!("{variable} unset"));
     }
     folder.map(PathBuf::from)
 }

@@ -282,17 +282,12 @@ async fn invalid_or_unretained_undo_range_reports_the_cause() {
 
 /// Three editors share the documents of a real catalogue for a day, each with an attribute of their own. One also adds and deletes.
 #[tokio::test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the folder of test data comes from the environment"
-)]
 async fn undo_of_one_key_on_the_tate_catalogue_equals_a_control_without_its_writes() {
-    let Ok(folder) = std::env::var("ELACSYM_DATA_TATE") else {
-        return println!(
-            "SKIPPED undo_of_one_key_on_the_tate_catalogue_equals_a_control_without_its_writes: ELACSYM_DATA_TATE unset"
-        );
+    let test = "undo_of_one_key_on_the_tate_catalogue_equals_a_control_without_its_writes";
+    let Some(folder) = crate::relevance::data(test, "ELACSYM_DATA_TATE") else {
+        return;
     };
-    let file = std::fs::File::open(format!("{folder}/docs.ndjson.gz")).expect("the catalogue");
+    let file = std::fs::File::open(folder.join("docs.ndjson.gz")).expect("the catalogue");
     let lines = std::io::BufReader::new(flate2::read::GzDecoder::new(file)).lines();
     let catalogue: Vec<Value> = lines
         .map(|line| serde_json::from_str(&line.expect("a line")).expect("JSON"))

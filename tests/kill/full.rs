@@ -42,7 +42,7 @@ impl Disk {
         let mut holder = match holder {
             Ok(holder) => holder,
             Err(error) => {
-                println!("SKIPPED {test}: unshare: {error}");
+                crate::skip::skip(test, format_args!("unshare: {error}"));
                 return None;
             }
         };
@@ -52,7 +52,7 @@ impl Disk {
         let disk = Self { directory, holder };
         if line != "mounted\n" {
             let output = disk.refusal();
-            println!("SKIPPED {test}: {output}");
+            crate::skip::skip(test, output);
             return None;
         }
         Some(disk)

@@ -17,6 +17,8 @@ mod kills;
 mod left;
 mod random;
 mod server;
+#[path = "../harness/skip.rs"]
+mod skip;
 #[path = "../s3/store.rs"]
 mod store;
 mod together;

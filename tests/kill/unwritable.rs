@@ -111,7 +111,7 @@ pub(crate) fn can_run(test: &str, wrapper: &[&str]) -> bool {
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         Err(error) => format!("{}: {error}", wrapper[0]),
     };
-    println!("SKIPPED {test}: {reason}");
+    crate::skip::skip(test, reason);
     false
 }
 

@@ -25,8 +25,7 @@ torch.set_grad_enabled(False)
 
 def data_file(test, variable, name):
     if variable not in os.environ:
-        print(f"SKIPPED {test}: {variable} unset")
-        pytest.skip(f"{variable} unset")
+        pytest.skip(f"{test}: {variable} unset")
     return Path(os.environ[variable]) / name
 
 

@@ -1,5 +1,7 @@
 //! Conformance checks for a store over HTTP. `tests/s3/run` starts one and sets the variables.
 
+#[path = "../harness/skip.rs"]
+mod skip;
 mod store;
 
 use elacsym_store::runtime::OsEntropy;

@@ -48,7 +48,7 @@ impl Store {
     pub(crate) fn for_test(test: &str) -> Option<Self> {
         let store = Self::from_environment();
         if store.is_none() {
-            println!("SKIPPED {test}: ELACSYM_TEST_STORE_URL unset");
+            crate::skip::skip(test, "ELACSYM_TEST_STORE_URL unset");
         }
         store
     }
