@@ -16,6 +16,7 @@ pub mod invariant;
 pub mod load;
 pub mod merge;
 pub mod naming;
+pub mod notes;
 pub mod pick;
 pub mod probe;
 mod proof;

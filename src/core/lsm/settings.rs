@@ -25,6 +25,12 @@ const MERGE_KEY_PREFIX: &str = "merge.";
 pub const MERGE_LINEAGE: &str = "merge.lineage.";
 /// The key, in a source, that a merge changes to stop those that it replaces.
 pub const MERGE_FENCE: &str = "merge.fence";
+/// The prefix of the key, in a source, of an attribute that a restore has taken away. Its number follows.
+pub(super) const MERGE_LOST: &str = "merge.lost.";
+/// The prefix of the key of a vector attribute that a model has filled. Its number and name follow.
+pub(super) const EMBEDDED_FROM: &str = "embedded_from.";
+/// The prefix of the key of the reason for which a backfill waits. The name of its attribute follows.
+pub(super) const BACKFILL_ERROR: &str = "backfill_error.";
 /// The value of an enabled flag.
 const FLAG_ON: &str = "true";
 
@@ -57,7 +63,9 @@ pub fn replicas(config: &BTreeMap<String, String>) -> Option<u32> {
 /// The settings that a branch, copy or backup inherits: all but the pinning, which costs servers memory.
 pub fn inherited(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut fork_config = config.clone();
-    fork_config.retain(|key, _| key != PINNING && !key.starts_with(MERGE_KEY_PREFIX));
+    fork_config.retain(|key, _| {
+        key != PINNING && !key.starts_with(MERGE_KEY_PREFIX) && !key.starts_with(BACKFILL_ERROR)
+    });
     fork_config
 }
 

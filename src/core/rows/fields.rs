@@ -54,15 +54,15 @@ pub fn is_hidden(fields: &Fields, now: Timestamp) -> bool {
     has_expired || fields.contains_key(DELETED_AT)
 }
 
-/// Finds an embedded text attribute of a document that lacks its vector. Returns the names of both.
-pub fn unembedded_text<'a>(
+/// Finds the embedded text attributes of a document that lack a vector. Returns the names of both.
+pub fn unembedded_texts<'a>(
     schema: &'a NamespaceSchema,
-    fields: &Fields,
-) -> Option<(&'a str, &'a str)> {
-    let mut pairs = schema
+    fields: &'a Fields,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let pairs = schema
         .embeddings()
         .map(|(target, embedding)| (embedding.source.as_str(), target));
-    pairs.find(|(source, target)| {
+    pairs.filter(|(source, target)| {
         matches!(fields.get(*source), Some(Value::String(text)) if !is_blank(text))
             && !fields.contains_key(*target)
     })

@@ -41,6 +41,11 @@ impl Lineage {
         }
     }
 
+    /// The position of the source at which it was recorded.
+    pub fn seq(&self) -> WalSeq {
+        self.seq
+    }
+
     /// Parses a record. Errors: `Corrupted`.
     pub fn parse(text: &str) -> Result<Self> {
         serde_json::from_str(text).map_err(|error| {
@@ -56,18 +61,18 @@ impl Lineage {
         })
     }
 
-    /// Adds the drops since it was recorded. `branch` has the branch's schemas from the base to the merged state, and `reset` is
-    /// the source's last restore, which replaces attributes without dropping them.
+    /// Adds the drops since it was recorded. `branch` has the branch's schemas from the base to the merged state, and `lost` the
+    /// source's attributes that restores have taken away since, without dropping them.
     #[must_use]
     pub fn with_drops(
         &self,
         branch: &[&NamespaceSchema],
         ours: &NamespaceSchema,
-        reset: WalSeq,
+        lost: &BTreeSet<AttrId>,
     ) -> Self {
         let mut lineage = self.clone();
         lineage.dropped_by_branch.extend(dropped_names(branch));
-        for (name, id) in self.ids.iter().filter(|_| reset <= self.seq) {
+        for (name, id) in self.ids.iter().filter(|(_, id)| !lost.contains(id)) {
             let base_attribute = branch.first().and_then(|base| base.get(name));
             let is_still_ours = ours.get(name).is_some_and(|our_attribute| {
                 our_attribute.id == *id

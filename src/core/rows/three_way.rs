@@ -1,12 +1,10 @@
-//! Three-way merges of documents and schemas, and reverts that keep later changes. `None` is a missing document.
+//! Three-way merges of documents and schemas. `None` is a missing document.
 
-use super::fields::{Fields, is_hidden, unembedded_text};
+use super::fields::{Fields, unembedded_texts};
 use crate::error::{Error, Result};
 use crate::types::multi_vector::encoded_list;
 use crate::types::nesting::{Container, is_below};
-use crate::types::{
-    AttributeSchema, AttributeType, DocId, NamespaceSchema, Timestamp, Value, limits, system,
-};
+use crate::types::{AttributeSchema, AttributeType, DocId, NamespaceSchema, Value, limits, system};
 
 /// The effect of a branch's version of a document on the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -250,7 +248,7 @@ pub fn check_document(
     fields: &Fields,
     ours: Option<&Fields>,
 ) -> Result<()> {
-    if let Some((source, target)) = unembedded_text(merged_schema, fields) {
+    if let Some((source, target)) = unembedded_texts(merged_schema, fields).next() {
         return Err(Error::invalid(format!(
             "cannot merge: document `{id}`: attribute `{target}`: expected the vector of `{source}`, found nothing: write the \
              text again in the branch"
@@ -365,108 +363,6 @@ fn mismatch(subject: &str, ours: impl std::fmt::Display, theirs: impl std::fmt::
     ))
 }
 
-/// A document as it would be without some of its writes. The others are applied again, each to the attributes that it changed.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Revert {
-    actual_version: Option<Fields>,
-    reverted_version: Option<Fields>,
-    is_touched: bool,
-    has_later_writes: bool,
-    /// The time of the next version.
-    now: Timestamp,
-    /// Whether a write that is left out has replaced the hidden `reverted_version`, which then counts as missing.
-    is_replaced: bool,
-}
-
-impl Revert {
-    /// Begins with the version before all writes.
-    pub fn new(first: Option<Fields>) -> Self {
-        Self {
-            actual_version: first.clone(),
-            reverted_version: first,
-            is_touched: false,
-            has_later_writes: false,
-            now: Timestamp(0),
-            is_replaced: false,
-        }
-    }
-
-    /// Sets the time of the next version, which decides whether the document had expired.
-    pub fn set_time(&mut self, now: Timestamp) {
-        self.now = now;
-    }
-
-    /// Takes back the write that produced the next version.
-    pub fn undo(&mut self, version: Option<Fields>) {
-        self.is_touched = true;
-        self.skip(version);
-    }
-
-    /// Leaves out a version that is neither taken back now nor kept: an earlier undo wrote it, or has taken it back.
-    pub fn skip(&mut self, version: Option<Fields>) {
-        let is_hidden_now = |fields: &Option<Fields>| {
-            fields
-                .as_ref()
-                .map(|document| is_hidden(document, self.now))
-        };
-        self.is_replaced |= is_hidden_now(&self.reverted_version) == Some(true)
-            && is_hidden_now(&version) == Some(false);
-        self.actual_version = version;
-    }
-
-    /// Keeps the write that produced the next version. A change to a document that an undone write created keeps all of it.
-    ///
-    /// A write over a hidden document creates it, as it does once a purge has run.
-    pub fn keep(&mut self, version: Option<Fields>, schema: &NamespaceSchema) {
-        self.has_later_writes |= self.is_touched;
-        let is_replaced = std::mem::take(&mut self.is_replaced);
-        match (&mut self.reverted_version, &self.actual_version, &version) {
-            (Some(reverted_version), Some(before), Some(after))
-                if !is_replaced && (!is_hidden(before, self.now) || is_restore(before, after)) =>
-            {
-                let differs = |name: &str| before.get(name) != after.get(name);
-                // Attributes derived from a list of objects change with it, and a text and its vector with each other.
-                let is_changed = |name: &str| {
-                    let mut pairs = schema
-                        .embeddings()
-                        .map(|(target, embedding)| [target, &embedding.source]);
-                    differs(schema.nesting.source_list(name).unwrap_or(name))
-                        || pairs.any(|pair| pair.contains(&name) && pair.into_iter().any(differs))
-                };
-                reverted_version.retain(|name, _| !is_changed(name));
-                let changed_fields = after.iter().filter(|(name, _)| is_changed(name));
-                reverted_version
-                    .extend(changed_fields.map(|(name, value)| (name.clone(), value.clone())));
-            }
-            _ => self.reverted_version.clone_from(&version),
-        }
-        self.actual_version = version;
-    }
-
-    /// The last version that was written.
-    pub fn actual(&self) -> Option<&Fields> {
-        self.actual_version.as_ref()
-    }
-
-    /// Whether a kept write followed an undone one.
-    pub fn has_later_writes(&self) -> bool {
-        self.has_later_writes
-    }
-
-    /// The version to write, unless the document already has it.
-    pub fn change(&self) -> Option<Option<&Fields>> {
-        (self.reverted_version != self.actual_version).then_some(self.reverted_version.as_ref())
-    }
-}
-
-/// Whether `after` only ends the soft delete of `before`.
-fn is_restore(before: &Fields, after: &Fields) -> bool {
-    let visible_fields = before
-        .iter()
-        .filter(|(name, _)| &***name != system::DELETED_AT);
-    before.contains_key(system::DELETED_AT) && visible_fields.eq(after)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -501,35 +397,6 @@ mod tests {
                 expected,
                 "{base:?} {ours:?} {theirs:?}"
             );
-        }
-    }
-
-    #[test]
-    fn revert_undoes_the_chosen_writes_and_keeps_changes_by_other_writes() {
-        let mut schema = NamespaceSchema::default();
-        schema.nesting.0.insert("l".to_owned(), Container::List);
-        for (versions, expected) in [
-            ("a1 b1, !a2 b1", "a1 b1"),
-            ("a1 b1, !a2 b1, a2 b2", "a1 b2"),
-            ("a1 b1, !a2 b1, a3 b1", "a3 b1"),
-            ("a1 b1, !a2 b1 c1, a2 c1", "a1"),
-            ("a1, !a2, -", "-"),
-            ("a1, !-", "a1"),
-            ("a1, !-, -", "-"),
-            ("a1, !-, b1", "b1"),
-            ("-, !a1", "-"),
-            ("-, !a1, a1 b1, !a2 b1", "a1 b1"),
-            ("l1 l.x1 l.y1, !l2 l.x2 l.y1, l3 l.x2 l.y2", "l3 l.x2 l.y2"),
-        ] {
-            let mut steps = versions.split(", ");
-            let mut revert = Revert::new(steps.next().and_then(version));
-            for step in steps {
-                match step.strip_prefix('!') {
-                    Some(undone) => revert.undo(version(undone)),
-                    None => revert.keep(version(step), &schema),
-                }
-            }
-            assert_eq!(revert.reverted_version, version(expected), "{versions}");
         }
     }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::replay::AuthorKey;
 use crate::rows::Fields;
-use crate::rows::three_way::Revert;
+use crate::rows::derived::DerivedVectors;
+use crate::rows::revert::Revert;
 use crate::types::{NamespaceSchema, WalSeq};
 use crate::write::Selection;
 
@@ -31,6 +32,8 @@ pub(super) struct Fold {
     pub(super) is_matched: bool,
     /// Whether the undo takes back or brings back a write. Later undos must learn that even if no value changes.
     pub(super) has_effect: bool,
+    /// Whether a purge has removed the last version.
+    pub(super) is_purged: bool,
 }
 
 impl Fold {
@@ -47,6 +50,7 @@ impl Fold {
             selections_after: selections_in_effect(undos, vec![Arc::clone(selection)]),
             is_matched: false,
             has_effect: false,
+            is_purged: false,
         }
     }
 
@@ -57,23 +61,30 @@ impl Fold {
         key: Option<&Arc<str>>,
         version: Option<Fields>,
         schema: &NamespaceSchema,
+        derived: &DerivedVectors,
     ) {
         let is_undone = selects(&self.selections_after, seq, key);
         self.has_effect |= is_undone != selects(&self.selections_before, seq, key);
         if is_undone {
-            self.exclude(seq, key, version);
+            self.exclude(seq, key, version, derived);
         } else {
-            self.revert.keep(version, schema);
+            self.revert.keep(version, schema, derived);
         }
     }
 
     /// Adds a version that takes no part in the result, such as that of an earlier undo.
-    pub(super) fn exclude(&mut self, seq: WalSeq, key: Option<&Arc<str>>, version: Option<Fields>) {
+    pub(super) fn exclude(
+        &mut self,
+        seq: WalSeq,
+        key: Option<&Arc<str>>,
+        version: Option<Fields>,
+        derived: &DerivedVectors,
+    ) {
         if self.selection.contains(seq, key) {
             self.is_matched = true;
-            self.revert.undo(version);
+            self.revert.undo(version, derived);
         } else {
-            self.revert.skip(version);
+            self.revert.skip(version, derived);
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
 use crate::read::Documents;
+use crate::rows::derived::DerivedVectors;
 use crate::rows::fields::fields_bytes;
 use crate::rows::lineage::Lineage;
 use crate::types::{DocId, NamespaceName, NamespaceSchema, WalSeq};
@@ -234,7 +235,7 @@ impl<'a> MergePass<'a> {
         let (mut pending_changes, mut bytes) = (Vec::new(), 0);
         while let Some(change_batch) = changes.next().await? {
             check_running(&self.source.shared)?;
-            for change in change_batch {
+            for change in self.without_backfills(change_batch).await? {
                 let largest_bytes = change.versions.iter().flatten().map(fields_bytes).max();
                 bytes += commit_cost_bytes(&schema, largest_bytes.unwrap_or(0))
                     * (self.states.len() - 1);
@@ -251,10 +252,59 @@ impl<'a> MergePass<'a> {
         Ok(lineage)
     }
 
+    /// The schemas of the compared states.
+    fn branch_schemas(&self) -> Vec<&NamespaceSchema> {
+        self.states.iter().map(|view| &*view.schema).collect()
+    }
+
+    /// The attributes that a model has filled since the base on either side, given the source's view.
+    fn derived_vectors(&self, ours: &View) -> DerivedVectors {
+        let schemas = self.branch_schemas().into_iter();
+        let derived = schemas.fold(
+            DerivedVectors::of(&ours.schema),
+            DerivedVectors::with_earlier,
+        );
+        let views = self.states.iter().map(|view| &**view).chain([ours]);
+        let noted = views.flat_map(|view| view.state.noted_embeddings());
+        derived.with_ended(noted.filter(|(target, _)| self.states[0].schema.get(target).is_none()))
+    }
+
+    /// Decides with the planner for the source's `view`.
+    fn with_planner<T>(&self, view: &View, decide: impl FnOnce(&Planner<'_>) -> T) -> T {
+        let branch = self.branch_schemas();
+        let lost = view.state.attributes_lost_after(self.lineage.seq());
+        decide(&Planner {
+            branch: &branch,
+            ours: &view.schema,
+            lineage: &self.lineage.with_drops(&branch, &view.schema, &lost),
+            derived: &self.derived_vectors(view),
+            on_conflict: self.request.on_conflict,
+            base_time: self.bases.base.created_at,
+            now: self.source.shared.clock.now(),
+        })
+    }
+
+    /// Leaves out the documents that only a backfill has changed. They would spread a few edits over many commits.
+    async fn without_backfills(&self, changes: Vec<Change>) -> Result<Vec<Change>> {
+        let derived = self.derived_vectors(&self.source.view());
+        if derived.is_empty() || !changes.iter().any(|change| change.is_derived(&derived)) {
+            return Ok(changes);
+        }
+        let view = self.source.live_view().await?;
+        let ids: Vec<DocId> = changes.iter().map(|change| change.id.clone()).collect();
+        let ours = Documents::including_hidden(self.source, Arc::clone(&view)).await?;
+        let pairs = changes.into_iter().zip(ours.get(&ids).await?);
+        Ok(self.with_planner(&view, |planner| {
+            let kept = pairs.filter(|(change, ours)| {
+                !change.is_derived(&derived) || !planner.is_idle(change, ours.as_ref())
+            });
+            kept.map(|(change, _)| change).collect()
+        }))
+    }
+
     /// Applies some changes to the source in one commit, and returns the lineage afterwards.
     async fn apply(&mut self, changes: &[Change]) -> Result<Lineage> {
         let ids: Vec<DocId> = changes.iter().map(|change| change.id.clone()).collect();
-        let branch: Vec<&NamespaceSchema> = self.states.iter().map(|view| &*view.schema).collect();
         for _ in 0..COMMIT_ATTEMPTS_MAX {
             let view = self.source.live_view().await?;
             if self.should_write {
@@ -263,22 +313,14 @@ impl<'a> MergePass<'a> {
             }
             let ours = Documents::including_hidden(self.source, Arc::clone(&view)).await?;
             let ours = ours.get(&ids).await?;
-            let lineage = self
-                .lineage
-                .with_drops(&branch, &view.schema, view.state.reset_seq());
-            let planner = Planner {
-                branch: &branch,
-                ours: &view.schema,
-                lineage: &lineage,
-                on_conflict: self.request.on_conflict,
-                base_time: self.bases.base.created_at,
-                now: self.source.shared.clock.now(),
-            };
+            let (plan, lineage) = self.with_planner(&view, |planner| {
+                (planner.plan(changes, ours), planner.lineage.clone())
+            });
             let Plan {
                 schema,
                 documents,
                 conflicts,
-            } = planner.plan(changes, ours)?;
+            } = plan?;
             let planned_commit =
                 Commits::from_documents(documents.iter().map(|(_, fields)| fields.as_ref()));
             let mut seq = None;
@@ -301,7 +343,7 @@ impl<'a> MergePass<'a> {
             self.report.n_conflicts += conflicts.len() as u64;
             self.report.conflicts.extend(conflicts);
             self.report.conflicts.truncate(REPORTED_CONFLICTS_MAX);
-            return Ok(lineage.after_merge(&branch, &schema, view.seq));
+            return Ok(lineage.after_merge(&self.branch_schemas(), &schema, view.seq));
         }
         Err(maintain::contended_error(self.source))
     }

@@ -10,11 +10,12 @@ use crate::lsm::entry::{Author, WriteEntry};
 use crate::lsm::{Entry, Segment, SlotHeader};
 use crate::namespace::{Namespace, View, is_missing, not_retained};
 use crate::query::request::Point;
+use crate::rows::derived::DerivedVectors;
 use crate::rows::fields::is_hidden;
 use crate::rows::{self, Fields};
 use crate::types::{DocId, NamespaceSchema, Timestamp, WalSeq};
 use crate::wal::SlotReader;
-use crate::write::Selection;
+use crate::write::{MODEL_AUTHOR, Selection};
 
 /// Retained manifests tried as the start of a replay: the oldest may be collected at any moment.
 const START_MANIFESTS_MAX: usize = 3;
@@ -51,6 +52,21 @@ pub(super) struct WrittenVersion {
     /// The key, unless it is a load.
     pub(super) key: AuthorKey,
     pub(super) fields: Option<Fields>,
+}
+
+impl WrittenVersion {
+    /// Whether a model has written it, over `old_fields`. Backfills of earlier releases left no author.
+    pub(super) fn is_derived(&self, old_fields: Option<&Fields>, derived: &DerivedVectors) -> bool {
+        let versions = old_fields.zip(self.fields.as_ref());
+        let only_adds_vectors =
+            || versions.is_some_and(|(old, new)| derived.are_sole_addition(old, new));
+        is_model(self.key.as_ref()) || (self.key.is_none() && only_adds_vectors())
+    }
+}
+
+/// Whether an author is no API key, but a backfill or a repair of vectors.
+pub(super) fn is_model(key: Option<&Arc<str>>) -> bool {
+    key.is_some_and(|key| &**key == MODEL_AUTHOR)
 }
 
 /// A position in the log.
@@ -155,6 +171,11 @@ impl Replay {
         }
         self.check_floor().await?;
         Ok(None)
+    }
+
+    /// The schema of the last step.
+    pub(super) fn schema(&self) -> &NamespaceSchema {
+        &self.schema
     }
 
     /// Adopts the schema of an entry, and returns whether it converts an attribute.
@@ -262,7 +283,13 @@ impl Step {
         time: Timestamp,
     ) -> bool {
         // A sole author without a key stands for requests. Purges of earlier releases may share an entry with keys.
-        let is_unsigned = |write: &Write| write.undo.is_none() && write.authors.len() != 1;
+        let is_unsigned = |write: &Write| {
+            let clients = write
+                .authors
+                .iter()
+                .filter(|author| !is_model(Some(&author.key)));
+            write.undo.is_none() && clients.count() != 1
+        };
         matches!(self, Self::Write(write) if is_unsigned(write))
             && edit.key.is_none()
             && edit.fields.is_none()

@@ -7,7 +7,7 @@ use futures::stream::TryStreamExt;
 
 use super::check_running;
 use super::reader::Conversion;
-use super::replay::{Replay, Step, is_too_early};
+use super::replay::{Replay, Step, is_model, is_too_early};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::Segment;
 use crate::namespace::{Namespace, View};
@@ -89,7 +89,7 @@ impl UndoScope {
                     let undo_since = write.undo.as_ref().map(|undo| undo.after_seq);
                     scope.undo_starts.extend(undo_since);
                     for (id, row, key) in write.edits() {
-                        if selection.contains(seq, key) {
+                        if selection.contains(seq, key) && !is_model(key) {
                             let row = write.effects.upserts.as_ref().zip(row);
                             let bytes = row.map_or(0, |(batch, row)| rows::row_bytes(batch, row));
                             scope.add_document(seq, id, bytes)?;

@@ -19,7 +19,8 @@ use crate::maintain;
 use crate::namespace::{Namespace, View};
 use crate::query::request::Point;
 use crate::read;
-use crate::rows::fields::unembedded_text;
+use crate::rows::derived::DerivedVectors;
+use crate::rows::fields::unembedded_texts;
 use crate::rows::{Fields, convert};
 use crate::types::{DocId, NamespaceSchema, WalSeq};
 use crate::write::{self, Replacement, Selection};
@@ -146,10 +147,6 @@ async fn undo_after(
         let Some(first_seq) = scope.first_seq else {
             return Ok(());
         };
-        if !request.dry_run {
-            let range = start.seq.next()..=selection.until_seq;
-            void_receipts(namespace, request.key.as_ref(), &range).await?;
-        }
         let run = UndoRun {
             namespace,
             request,
@@ -160,7 +157,7 @@ async fn undo_after(
             }),
             scope: &scope,
         };
-        match run.run(report).await {
+        match run.run(start.seq, report).await {
             Ok(true) => return Ok(()),
             Ok(false) => n_tries += 1,
             // The state before an earlier undo has lost its files.
@@ -174,16 +171,20 @@ async fn undo_after(
 }
 
 impl UndoRun<'_> {
-    /// Reverts all documents; `false` if the scope is outdated.
-    async fn run(&self, report: &mut UndoReport) -> Result<bool> {
+    /// Reverts all documents to their state at `since_seq`; `false` if the scope is outdated.
+    async fn run(&self, since_seq: WalSeq, report: &mut UndoReport) -> Result<bool> {
         let batches = self.batches();
         // A value that does not fit its new type, or a text without its vector, must refuse the undo before its first commit.
         let may_refuse =
             !self.scope.conversions.is_empty() || self.namespace.view().schema.has_embeddings();
-        if batches.len() > 1 && may_refuse && !self.request.dry_run {
+        if may_refuse && !self.request.dry_run {
             for ids in &batches {
                 self.revert(ids, false, &mut UndoReport::default()).await?;
             }
+        }
+        if !self.request.dry_run {
+            let range = since_seq.next()..=self.selection.until_seq;
+            void_receipts(self.namespace, self.request.key.as_ref(), &range).await?;
         }
         for ids in &batches {
             if !self.revert(ids, !self.request.dry_run, report).await? {
@@ -231,20 +232,27 @@ impl UndoRun<'_> {
         for _ in 0..COMMIT_ATTEMPTS_MAX {
             while let Some((header, step)) = replay.next(view.seq).await? {
                 check_running(&namespace.shared)?;
+                let derived = DerivedVectors::of(&schema).with_earlier(replay.schema());
                 for edit in step.versions(namespace, ids, &reader).await? {
                     let fold = &mut folds[edit.id_index];
                     if step.is_type_conversion(&edit, fold.revert.actual()) {
                         continue;
                     }
                     if step.purges(&edit, fold.revert.actual(), header.written_at) {
+                        fold.is_purged = true;
+                        continue;
+                    }
+                    fold.is_purged = false;
+                    if step.undo().is_none() && edit.is_derived(fold.revert.actual(), &derived) {
+                        fold.revert.follow_model(edit.fields, &derived);
                         continue;
                     }
                     fold.revert.set_time(header.written_at);
                     let key = edit.key.as_ref().or(scope.load_keys.get(&header.seq));
                     match self.undo_in(&step) {
                         _ if step.undo().is_some() && header.seq > scope.end => return Ok(false),
-                        Some(_) => fold.exclude(header.seq, key, edit.fields),
-                        None => fold.add_write(header.seq, key, edit.fields, &schema),
+                        Some(_) => fold.exclude(header.seq, key, edit.fields, &derived),
+                        None => fold.add_write(header.seq, key, edit.fields, &schema, &derived),
                     }
                 }
             }
@@ -314,7 +322,8 @@ impl UndoRun<'_> {
             let unchanged_version = (is_recorded && fold.has_effect).then(|| fold.revert.actual());
             if let Some(version) = fold.revert.change().or(unchanged_version) {
                 version.map_or(Ok(()), |fields| check_types(schema, id, fields))?;
-                version.map_or(Ok(()), |fields| check_embedded(schema, id, fields))?;
+                let stored = fold.revert.actual().filter(|_| !fold.is_purged);
+                version.map_or(Ok(()), |fields| check_embedded(schema, id, fields, stored))?;
                 documents.push((id.clone(), version.cloned()));
             }
         }
@@ -344,8 +353,20 @@ fn check_types(schema: &NamespaceSchema, id: &DocId, fields: &Fields) -> Result<
 }
 
 /// Checks that a document has no text from before its embedding. An undo calls no model.
-fn check_embedded(schema: &NamespaceSchema, id: &DocId, fields: &Fields) -> Result<()> {
-    match unembedded_text(schema, fields) {
+///
+/// A text that the `stored` version has without a vector too is still ahead of the backfill.
+fn check_embedded(
+    schema: &NamespaceSchema,
+    id: &DocId,
+    fields: &Fields,
+    stored: Option<&Fields>,
+) -> Result<()> {
+    let awaits_backfill = |(source, target): &(&str, &str)| {
+        stored.is_some_and(|stored| {
+            stored.get(*source) == fields.get(*source) && !stored.contains_key(*target)
+        })
+    };
+    match unembedded_texts(schema, fields).find(|names| !awaits_backfill(names)) {
         None => Ok(()),
         Some((source, target)) => Err(Error::invalid(format!(
             "cannot undo: document `{id}`: attribute `{target}`: expected the vector of `{source}`, found a text from before \

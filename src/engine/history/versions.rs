@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::reader::{Conversion, PastReader};
-use super::replay::{self, Replay, Step, is_too_early};
+use super::replay::{self, Replay, Step, is_model, is_too_early};
 use crate::error::Result;
 use crate::maintain;
 use crate::namespace::{Namespace, View};
@@ -26,7 +26,7 @@ pub struct Version {
     pub seq: WalSeq,
     /// The time of the commit, by its writer's clock.
     pub written_at: Timestamp,
-    /// The name of the API key; `None` if the server had no keys.
+    /// The name of the API key; `None` if the server had no keys, or a backfill wrote it.
     pub key: Option<Arc<str>>,
     /// The document afterwards; `None` if it was deleted.
     pub fields: Option<Fields>,
@@ -142,7 +142,7 @@ async fn read_with_conversions(
                 Version {
                     seq: header.seq,
                     written_at: header.written_at,
-                    key: edit.key,
+                    key: edit.key.filter(|key| !is_model(Some(key))),
                     fields: edit.fields,
                 },
                 limit,

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use super::after_commit;
 use crate::boxed;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::Effects;
 use crate::format::wal::Body;
 use crate::lsm::entry::{ClaimKind, Id16};
+use crate::lsm::notes::NoteChanges;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{ApplyOutcome, Entry, State};
 use crate::namespace::{AppendAttempt, LogGuard, Namespace, ensure_effective, not_found};
@@ -39,6 +40,29 @@ pub(crate) async fn commit_with(
     decide: impl Fn(&State, Id16) -> Result<Option<Entry>> + Send + Sync,
 ) -> Result<Option<WalSeq>> {
     commit_decision(namespace, &decide).await
+}
+
+/// Commits the notes that `notes_of` finds due in the newest known state, if any.
+///
+/// Errors: `NotFound`; `Unavailable`, also if the outcome is unknown, since a note changes nothing that a client has asked for.
+pub(crate) async fn commit_notes(
+    namespace: &Arc<Namespace>,
+    notes_of: impl Fn(&State) -> NoteChanges + Send + Sync,
+) -> Result<()> {
+    let commit_result = commit_with(namespace, |state, batch| {
+        if state.life != Lifecycle::Live {
+            return Err(not_found(&namespace.name));
+        }
+        let settings = notes_of(state);
+        Ok((!settings.is_empty()).then_some(Entry::Configure { batch, settings }))
+    });
+    match commit_result.await {
+        Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
+            let message = format!("cannot write to the log of namespace `{}`", namespace.name);
+            Err(Error::unavailable(message).with_source(error))
+        }
+        result => result.map(drop),
+    }
 }
 
 type Decide<'a> = dyn Fn(&State, Id16) -> Result<Option<Entry>> + Send + Sync + 'a;

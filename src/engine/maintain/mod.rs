@@ -36,7 +36,7 @@ pub use self::collect::GcReport;
 pub(crate) use self::collect::{collect, collect_soon, consider_collection};
 #[cfg(test)]
 pub(crate) use self::commit::commit_claimed;
-pub(crate) use self::commit::{append_plain, commit_in_lifecycle, commit_with};
+pub(crate) use self::commit::{append_plain, commit_in_lifecycle, commit_notes, commit_with};
 pub use self::compact::CompactionReport;
 pub(crate) use self::compact::{CompactionPause, compact, pause_compactions, rewrite};
 pub(crate) use self::delete::delete_objects;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures::stream::{self, StreamExt};
 
 use super::collect::consider_collection;
-use super::commit::commit_with;
+use super::commit::{commit_notes, commit_with};
 use super::flush::flush;
 use super::manifests::{create_manifest, delete_manifests, put_manifest};
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -189,6 +189,12 @@ pub(crate) async fn restore(
     source: RestoreSource,
     checkpoint: &Checkpoint,
 ) -> Result<WalSeq> {
+    // A later merge of a branch must tell the attributes that this takes away from dropped ones.
+    check_writable(namespace, &namespace.live_view().await?.state)?;
+    commit_notes(namespace, |state| {
+        state.notes_for_restore(source, checkpoint)
+    })
+    .await?;
     let commit_result = commit_with(namespace, |state, batch| {
         check_writable(namespace, state)?;
         let checkpoint = checkpoint.clone();

@@ -9,6 +9,8 @@ use crate::types::{NamespaceSchema, WalSeq};
 
 /// The first word of the author that marks an undo.
 const UNDO_AUTHOR_PREFIX: &str = "$undo";
+/// The author of writes that only give texts their vectors. No API key can have its name.
+pub(crate) const MODEL_AUTHOR: &str = "$model";
 
 /// The writes that an undo takes back.
 #[derive(Debug, Clone, PartialEq, Eq)]

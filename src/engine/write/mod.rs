@@ -37,8 +37,8 @@ use self::cast::write_with_casts;
 use self::commit::{commit_group, observe_commit};
 use self::pressure::apply_backpressure;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lsm::Entry;
 use crate::lsm::state::Lifecycle;
+use crate::lsm::{Entry, State};
 use crate::maintain;
 use crate::namespace::{Forwarder, Namespace, WriteReply, WriteRequest, WriteTerms};
 use crate::runtime::CpuShare;
@@ -46,7 +46,7 @@ use crate::telemetry::Span;
 use crate::types::WalSeq;
 use crate::types::document::WriteOutcome;
 
-pub(crate) use self::authors::Selection;
+pub(crate) use self::authors::{MODEL_AUTHOR, Selection};
 pub(crate) use self::bulk::{Run, RunBuffer, commit_run, draft_segment, needs_log};
 pub(crate) use self::creation::{FirstWrite, check_first_write, may_create};
 pub(crate) use self::forward::forward;
@@ -89,6 +89,10 @@ pub(crate) async fn submit(
     Span::child("admission")
         .scope(apply_backpressure(namespace))
         .await?;
+    if request.batch.ends_embedding() {
+        namespace.live_view().await?;
+        maintain::commit_notes(namespace, State::notes_of_embeddings).await?;
+    }
     let (sender, receiver) = oneshot::channel();
     let reply = WriteReply {
         sender,

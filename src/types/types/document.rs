@@ -330,6 +330,12 @@ impl WriteBatch {
         specs.any(|spec| spec.embed.as_ref().and_then(EmbedChange::spec).is_some())
     }
 
+    /// Whether its schema ends an embedding, if there is one.
+    pub fn ends_embedding(&self) -> bool {
+        let mut specs = self.schema.iter().flat_map(|spec| spec.attributes.values());
+        specs.any(|spec| spec.embed.as_ref().is_some_and(EmbedChange::is_removal))
+    }
+
     /// Whether it selects documents by filter.
     pub fn is_by_filter(&self) -> bool {
         self.delete_by_filter.is_some() || self.patch_by_filter.is_some() || self.purge.is_some()

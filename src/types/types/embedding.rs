@@ -61,7 +61,7 @@ pub struct BackfillTexts {
 /// A change to one embedding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EmbeddingUpdate {
-    /// Pauses, resumes or stops its backfill, if one is left.
+    /// Pauses, resumes or stops its backfill. Resuming a complete one looks again for texts without a vector.
     SetBackfill(Backfill),
     /// Records that every text has its vector.
     #[doc(hidden)]
@@ -92,6 +92,14 @@ impl EmbedChange {
             Self::Declare(spec) | Self::Add(spec) => Some(spec),
             Self::Remove | Self::Update(..) => None,
         }
+    }
+
+    /// Whether it ends an embedding, if there is one.
+    pub fn is_removal(&self) -> bool {
+        matches!(
+            self,
+            Self::Remove | Self::Update(_, EmbeddingUpdate::Remove)
+        )
     }
 }
 

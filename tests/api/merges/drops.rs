@@ -146,6 +146,34 @@ async fn merge_brings_back_an_attribute_that_the_source_lost_in_a_restore() {
 }
 
 #[tokio::test]
+async fn drop_of_the_source_holds_whether_a_restore_precedes_or_follows_it() {
+    for [old, ..] in shapes() {
+        for steps in [
+            "save restore drop",
+            "drop save restore",
+            "save drop restore drop",
+            "drop save add restore",
+        ] {
+            for kind in ["snapshots", "backups"] {
+                let rig = shared(&old, false).await;
+                for step in steps.split(' ') {
+                    match step {
+                        "save" => rig.ok("POST", kind, json!({"name": "s"})).await,
+                        "restore" => rig.post(&format!("{kind}/s/restore")).await,
+                        "add" => rig.write(patch(json!([{"id": 2, "x": old}]))).await,
+                        _ => rig.write(drop_x()).await,
+                    };
+                }
+                rig.write_to("b", patch(json!([{"id": 1, "n": 2}]))).await;
+                merge(&rig, "refuse").await;
+                let expected = json!([{"id": 1, "n": 2}, {"id": 2}]);
+                assert_eq!(rig.documents("t").await, expected, "{steps} of {kind}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn undone_merge_is_reapplied_by_undoing_the_undo_but_not_by_merging_again() {
     let rig = Rig::with(|options| options.history_ms = u64::MAX);
     branched(&rig, upsert(json!([{"id": 1}]))).await;

@@ -1,6 +1,7 @@
 //! Decides what one commit of a merge writes to the source. Pure.
 //!
-//! A hidden document compares as a missing one, since a purge on either side may have removed it or not.
+//! A hidden document compares as a missing one, since a purge on either side may have removed it or not. Vectors that
+//! models have made are left out of the comparison, and then follow the texts of its result.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use super::OnConflict;
 use crate::error::Result;
 use crate::rows::Fields;
+use crate::rows::derived::DerivedVectors;
 use crate::rows::fields::is_hidden;
 use crate::rows::lineage::Lineage;
 use crate::rows::three_way::{self, Resolution};
@@ -19,6 +21,16 @@ use crate::write::bind;
 pub(super) struct Change {
     pub(super) id: DocId,
     pub(super) versions: Vec<Option<Fields>>,
+}
+
+impl Change {
+    /// Whether its versions differ only in vectors that models make.
+    pub(super) fn is_derived(&self, derived: &DerivedVectors) -> bool {
+        self.versions.windows(2).all(|pair| match pair {
+            [Some(before), Some(after)] => derived.are_sole_difference(before, after),
+            _ => false,
+        })
+    }
 }
 
 /// A commit of a merge.
@@ -37,6 +49,7 @@ pub(super) struct Planner<'a> {
     pub(super) branch: &'a [&'a NamespaceSchema],
     pub(super) ours: &'a NamespaceSchema,
     pub(super) lineage: &'a Lineage,
+    pub(super) derived: &'a DerivedVectors,
     pub(super) on_conflict: OnConflict,
     /// The time at which the base was taken.
     pub(super) base_time: Timestamp,
@@ -85,9 +98,16 @@ impl Planner<'_> {
         })
     }
 
+    /// Whether a change would neither be written nor be a conflict.
+    pub(super) fn is_idle(&self, change: &Change, ours: Option<&Fields>) -> bool {
+        let ours = ours.filter(|ours| !is_hidden(ours, self.now));
+        self.resolve(change, ours).0 == Resolution::Unchanged
+    }
+
     /// Returns the effect of a change, and the version that taking it writes.
     fn resolve(&self, change: &Change, ours: Option<&Fields>) -> (Resolution, Option<Fields>) {
-        let mut versions = change.versions.clone();
+        let our_edits = ours.map(|ours| self.derived.strip(ours));
+        let mut versions = self.without_vectors(change);
         for (position, version) in versions.iter_mut().enumerate() {
             // A base that has expired since still tells which values the branch has changed.
             let time = if position == 0 {
@@ -97,22 +117,58 @@ impl Planner<'_> {
             };
             version.take_if(|fields| is_hidden(fields, time));
         }
-        self.lineage.align(self.branch, &mut versions, ours);
+        self.lineage
+            .align(self.branch, &mut versions, our_edits.as_ref());
         versions[0].take_if(|base| is_hidden(base, self.now));
-        let theirs = versions.pop().flatten();
+        let mut theirs = versions.pop().flatten();
         // A version that an unfinished merge may have written is no change of the source.
-        let received_version = versions.iter().find(|version| version.as_ref() == ours);
-        let shared = received_version
-            .or(versions.first())
-            .and_then(Option::as_ref);
-        (three_way::resolve(shared, ours, theirs.as_ref()), theirs)
+        let received_position = versions.iter().position(|version| *version == our_edits);
+        let shared_position = received_position.unwrap_or(0);
+        let shared = versions[shared_position].as_ref();
+        let mut resolution = three_way::resolve(shared, our_edits.as_ref(), theirs.as_ref());
+        let their_vectors = theirs
+            .as_ref()
+            .and(change.versions[versions.len()].as_ref());
+        let donors = [
+            change.versions[shared_position].as_ref(),
+            ours,
+            their_vectors,
+        ];
+        let mut merged = match resolution {
+            Resolution::Unchanged => our_edits,
+            Resolution::Apply | Resolution::Conflict => theirs.clone(),
+        };
+        if (merged.as_mut()).is_some_and(|merged| self.derived.merge(merged, donors)) {
+            resolution = Resolution::Conflict;
+        }
+        match resolution {
+            Resolution::Unchanged if merged.as_ref() == ours => (resolution, merged),
+            Resolution::Unchanged | Resolution::Apply => (Resolution::Apply, merged),
+            Resolution::Conflict => {
+                if let Some(theirs) = &mut theirs {
+                    // Measured against the source's own, every vector of the branch is a change.
+                    self.derived.merge(theirs, [ours, ours, their_vectors]);
+                }
+                (resolution, theirs)
+            }
+        }
+    }
+
+    fn without_vectors(&self, change: &Change) -> Vec<Option<Fields>> {
+        let strip = |version: &Option<Fields>| Some(self.derived.strip(version.as_ref()?));
+        change.versions.iter().map(strip).collect()
     }
 
     /// The branch's version of a document that it does not show, unless that is deleted.
     fn hidden_version(&self, change: &Change, ours: Option<&Fields>) -> Option<Fields> {
-        let mut versions = change.versions.clone();
-        self.lineage.align(self.branch, &mut versions, ours);
-        versions.pop().flatten()
+        let our_edits = ours.map(|ours| self.derived.strip(ours));
+        let mut versions = self.without_vectors(change);
+        self.lineage
+            .align(self.branch, &mut versions, our_edits.as_ref());
+        let mut hidden = versions.pop()??;
+        self.derived
+            .merge(&mut hidden, [ours, ours, change.versions.last()?.as_ref()]);
+        Some(hidden)
     }
 
     /// The source's schema once it has `documents`.

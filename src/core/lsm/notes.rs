@@ -1,0 +1,97 @@
+//! Facts about attributes that a state's configuration keeps beside its settings. None changes a state, so a release that does not
+//! know one only lacks that knowledge. `docs/format/wal.md` lists the keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::checkpoint::{Checkpoint, RestoreSource};
+use super::settings::{BACKFILL_ERROR, EMBEDDED_FROM, MERGE_LOST};
+use super::state::State;
+use crate::types::{AttrId, WalSeq};
+
+/// The `settings` of a `Configure` entry; `None` removes a key.
+pub type NoteChanges = BTreeMap<String, Option<String>>;
+
+impl State {
+    /// The notes to commit before a restore: of the attributes that it takes away without anybody having dropped them.
+    pub fn notes_for_restore(&self, source: RestoreSource, checkpoint: &Checkpoint) -> NoteChanges {
+        let restored = &checkpoint.schema;
+        let mut changes = NoteChanges::new();
+        for attribute in restored.attributes.values() {
+            changes.insert(lost_key(attribute.id), None);
+        }
+        for (name, attribute) in &self.schema.attributes {
+            // A backup may be of an earlier namespace, whose numbers tell nothing.
+            let was_dropped = matches!(source, RestoreSource::Snapshot(_))
+                && attribute.id.0 < restored.next_attr_id;
+            if !was_dropped
+                && restored
+                    .get(name)
+                    .is_none_or(|kept| kept.id != attribute.id)
+            {
+                changes.insert(lost_key(attribute.id), Some(self.seq.0.to_string()));
+            }
+        }
+        self.without_unchanged(changes)
+    }
+
+    /// The attributes that restores after `seq` have taken away.
+    pub fn attributes_lost_after(&self, seq: WalSeq) -> BTreeSet<AttrId> {
+        let lost_id = |(key, noted_at): (&String, &String)| {
+            let id = AttrId(key.strip_prefix(MERGE_LOST)?.parse().ok()?);
+            let noted_at = WalSeq(noted_at.parse().ok()?);
+            (seq <= noted_at && noted_at < self.reset_seq()).then_some(id)
+        };
+        self.config.iter().filter_map(lost_id).collect()
+    }
+
+    /// The notes to commit before an embedding ends, after which the schema no longer tells where its vectors came from.
+    pub fn notes_of_embeddings(&self) -> NoteChanges {
+        let notes = self
+            .schema
+            .attributes
+            .iter()
+            .filter_map(|(name, attribute)| {
+                let source = attribute.embedding.as_ref()?.source.clone();
+                Some((origin_key(name, attribute.id), Some(source)))
+            });
+        self.without_unchanged(notes.collect())
+    }
+
+    /// The vector attributes that a model is noted to have filled, each with the name of its text.
+    pub fn noted_embeddings(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.schema
+            .vectors()
+            .into_iter()
+            .filter_map(|(name, attribute)| {
+                Some((name, &**self.config.get(&origin_key(name, attribute.id))?))
+            })
+    }
+
+    /// The reason for which the running backfill of an attribute waits, if it does.
+    pub fn backfill_error(&self, target: &str) -> Option<&str> {
+        let key = format!("{BACKFILL_ERROR}{target}");
+        self.config.get(&key).map(String::as_str)
+    }
+
+    /// The note that sets or clears that reason.
+    pub fn notes_of_backfill_error(&self, target: &str, error: Option<&str>) -> NoteChanges {
+        let note = (
+            format!("{BACKFILL_ERROR}{target}"),
+            error.map(str::to_owned),
+        );
+        self.without_unchanged([note].into())
+    }
+
+    fn without_unchanged(&self, mut changes: NoteChanges) -> NoteChanges {
+        changes.retain(|key, value| self.config.get(key) != value.as_ref());
+        changes
+    }
+}
+
+fn lost_key(id: AttrId) -> String {
+    format!("{MERGE_LOST}{}", id.0)
+}
+
+fn origin_key(name: &str, id: AttrId) -> String {
+    format!("{EMBEDDED_FROM}{}.{name}", id.0)
+}
