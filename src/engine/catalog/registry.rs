@@ -174,6 +174,7 @@ impl Catalog {
         if previous_handle.is_none() {
             self.shared.metrics.namespace.open_namespaces.inc();
         }
+        handle.report_backfills(&handle.view());
         handle
     }
 

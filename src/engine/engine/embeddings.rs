@@ -7,11 +7,12 @@ use super::backfill::unembedded_filter;
 use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::State;
 use crate::query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison};
 use crate::query::embed::Embed;
 use crate::query::request::{Query, QueryRequest, RankBy, Subquery};
 use crate::types::document::{AttributeSpec, SchemaSpec, WriteBatch};
-use crate::types::embedding::{EmbedChange, EmbedSpec, Embedding, EmbeddingUpdate};
+use crate::types::embedding::{Backfill, EmbedChange, EmbedSpec, Embedding, EmbeddingUpdate};
 use crate::types::{AttributeType, NamespaceName, NamespaceSchema, ScalarType};
 use crate::{maintain, read};
 
@@ -31,6 +32,8 @@ pub struct EmbeddingStatus {
     pub embedding: Embedding,
     /// The documents whose texts have no vector yet, hidden ones included. Blank texts count until the backfill is complete.
     pub remaining_rows: u64,
+    /// The last error of a running backfill that has not got past it yet.
+    pub last_error: Option<String>,
 }
 
 /// Finds the embedding that fills an attribute. Errors: `NotFound`.
@@ -72,7 +75,7 @@ fn change_batch(source: &str, change: EmbedChange) -> WriteBatch {
 }
 
 /// The write that changes the embedding of `target`. Errors: `NotFound`.
-pub(super) fn update_batch(
+fn update_batch(
     schema: &NamespaceSchema,
     target: &str,
     update: EmbeddingUpdate,
@@ -108,6 +111,9 @@ impl Engine {
                         dims: view.schema.dims_of(attribute).unwrap_or(0),
                         embedding: embedding.clone(),
                         remaining_rows,
+                        last_error: (view.state.backfill_error(attribute))
+                            .filter(|_| embedding.backfill == Some(Backfill::Running))
+                            .map(str::to_owned),
                     });
                 }
                 Ok(statuses)
@@ -146,7 +152,13 @@ impl Engine {
         attribute: &str,
         update: EmbeddingUpdate,
     ) -> Result<()> {
+        let is_resumed = update == EmbeddingUpdate::SetBackfill(Backfill::Running);
         let batch = update_batch(&self.describe(name).await?.schema, attribute, update)?;
+        if is_resumed {
+            // A job that waits after an error goes on once that is cleared.
+            let notes = |state: &State| state.notes_of_backfill_error(attribute, None);
+            maintain::commit_notes(&self.open_live(name).await?, notes).await?;
+        }
         self.write_or_forward(name, batch, None).await.map(drop)
     }
 
@@ -178,6 +190,11 @@ impl Engine {
             return Err(Error::invalid(
                 "a backfill is not complete, so the results would not be comparable: wait for it",
             ));
+        }
+        // A query that is refused must not follow others that were paid for.
+        for query in &queries {
+            Embed::bind(&schema, attribute, &Embed::new(&query.text).into_vector())?;
+            QueryComparison::new(query.clone(), schema.id_kind, Default::default(), limit)?;
         }
         let mut comparisons = Vec::new();
         for query in queries {

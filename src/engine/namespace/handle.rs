@@ -158,11 +158,22 @@ impl Namespace {
             &view,
         );
         self.track_dirty_age(&view);
+        self.report_backfills(&view);
         if previous_view.state.segments != view.state.segments {
             self.update_debt(&view);
             previous_view.evict_codes_superseded_in(&view.state);
         }
         view
+    }
+
+    /// Wakes this node's work on backfills if a view has one.
+    pub(crate) fn report_backfills(&self, view: &View) {
+        let mut embeddings = view.schema.embeddings();
+        if !self.shared.models.is_empty()
+            && embeddings.any(|(_, embedding)| embedding.backfill.is_some())
+        {
+            self.shared.backfills_due.notify_one();
+        }
     }
 
     fn update_tail_gauges(&self, old_rows: u64, old_bytes: u64, view: &View) {

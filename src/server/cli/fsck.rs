@@ -1,11 +1,16 @@
 //! `elacsym fsck`: checks the store and prints the findings and any repairs.
 
+use std::sync::Arc;
+
 use super::startup;
 use crate::config::Settings;
 use crate::db::{Node, Parts};
 use crate::engine::Engine;
-use crate::engine::fsck::{self, CheckReport, Finding, QuarantineStatus, Repair};
-use crate::error::{Error, Result};
+use crate::engine::fsck::{
+    self, CheckReport, EmbeddingCheck, Finding, QuarantineStatus, Repair, VectorFault,
+    VectorFinding,
+};
+use crate::error::{Error, ErrorKind, Result};
 use crate::types::NamespaceName;
 
 /// Options of a check.
@@ -17,9 +22,12 @@ pub(super) struct FsckOptions {
     pub(super) accept_loss: bool,
     /// Print a checksum of the documents.
     pub(super) sum: bool,
+    /// Compare stored vectors with those that the models make now.
+    pub(super) compare_vectors: bool,
 }
 
-/// Checks one namespace or all, and optionally repairs them. Errors: `Corrupted` if objects remain damaged or missing.
+/// Checks one namespace or all, and optionally repairs them. Errors: `Corrupted` if objects remain damaged or missing, or
+/// vectors wrong.
 pub(super) fn fsck(
     settings: &Settings,
     namespace: Option<&str>,
@@ -30,11 +38,9 @@ pub(super) fn fsck(
         startup::check_store_exists(&settings.storage.url).await?;
         let node_parts = Parts::open_unchecked(settings).await?;
         let report = if options.repair || options.sum {
-            check_with_engine(settings, node_parts, name.as_ref(), options).await?
+            check_with_engine(settings, &node_parts, name.as_ref(), options).await?
         } else {
-            let (bucket, clock, entropy) =
-                (node_parts.bucket, node_parts.clock, node_parts.entropy);
-            fsck::check(bucket, clock, entropy, name.as_ref(), &mut print_finding).await?
+            check(&node_parts, name.as_ref()).await?
         };
         print_summary(&report);
         if !report.is_clean() {
@@ -43,21 +49,72 @@ pub(super) fn fsck(
                 report.damaged, report.missing
             )));
         }
+        if report.embedded > 0 {
+            check_vectors(settings, &node_parts, name.as_ref(), options).await?;
+        }
         println!("no damage");
         Ok(())
     })
 }
 
+async fn check(node_parts: &Parts, name: Option<&NamespaceName>) -> Result<CheckReport> {
+    let Parts {
+        bucket,
+        clock,
+        entropy,
+        ..
+    } = node_parts;
+    let (bucket, clock, entropy) = (Arc::clone(bucket), Arc::clone(clock), Arc::clone(entropy));
+    fsck::check(bucket, clock, entropy, name, &mut print_finding).await
+}
+
+/// Checks that the texts of embeddings have their vectors. Errors: `Corrupted` if some do not, and were not repaired.
+async fn check_vectors(
+    settings: &Settings,
+    node_parts: &Parts,
+    name: Option<&NamespaceName>,
+    options: FsckOptions,
+) -> Result<()> {
+    let node = Node::without_disk_cache(settings, node_parts)?;
+    let engine = node.engine();
+    engine.drain();
+    let check = EmbeddingCheck {
+        compares_vectors: options.compare_vectors,
+        repairs: options.repair,
+    };
+    let mut n_wrong = 0;
+    let check_one = async |name: &NamespaceName| {
+        let findings = match fsck::check_embeddings(engine, name, check).await {
+            // It was deleted during the run.
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            findings => findings.map_err(|error| error.within(&format!("namespace `{name}`")))?,
+        };
+        for finding in &findings {
+            print_vector_finding(name, finding, options.repair);
+            n_wrong += finding.n_documents;
+        }
+        Ok(())
+    };
+    let outcome = for_each_namespace(engine, name, check_one).await;
+    node.finish().await;
+    outcome?;
+    if n_wrong == 0 || options.repair {
+        return Ok(());
+    }
+    Err(Error::corrupted(format!(
+        "{n_wrong} vectors are missing or not those of their texts: run this again with --repair"
+    )))
+}
+
 /// Runs the check with an engine, which repairs and checksums need.
 async fn check_with_engine(
     settings: &Settings,
-    node_parts: Parts,
+    node_parts: &Parts,
     name: Option<&NamespaceName>,
     options: FsckOptions,
 ) -> Result<CheckReport> {
-    let node = Node::without_disk_cache(settings, &node_parts)?;
+    let node = Node::without_disk_cache(settings, node_parts)?;
     let engine = node.engine();
-    let (bucket, clock, entropy) = (node_parts.bucket, node_parts.clock, node_parts.entropy);
     // Disable background flushes and compactions.
     engine.drain();
     let outcome = if options.repair {
@@ -71,10 +128,14 @@ async fn check_with_engine(
         )
         .await
     } else {
-        fsck::check(bucket, clock, entropy, name, &mut print_finding).await
+        check(node_parts, name).await
     };
     if outcome.is_ok() && options.sum {
-        print_sums(engine, name).await?;
+        let print = async |name: &NamespaceName| {
+            print_sum(engine, name).await;
+            Ok(())
+        };
+        for_each_namespace(engine, name, print).await?;
     }
     node.finish().await;
     outcome
@@ -83,16 +144,20 @@ async fn check_with_engine(
 /// Namespaces per listing request.
 const LIST_PAGE_SIZE: usize = 1_000;
 
-async fn print_sums(engine: &Engine, namespace: Option<&NamespaceName>) -> Result<()> {
+/// Visits one namespace, or all.
+async fn for_each_namespace(
+    engine: &Engine,
+    namespace: Option<&NamespaceName>,
+    mut visit: impl AsyncFnMut(&NamespaceName) -> Result<()>,
+) -> Result<()> {
     if let Some(name) = namespace {
-        print_sum(engine, name).await;
-        return Ok(());
+        return visit(name).await;
     }
     let mut after_name: Option<NamespaceName> = None;
     loop {
         let page = engine.list("", after_name.as_ref(), LIST_PAGE_SIZE).await?;
         for name in &page.names {
-            print_sum(engine, name).await;
+            visit(name).await?;
         }
         after_name = page.next_after;
         if after_name.is_none() {
@@ -110,6 +175,31 @@ async fn print_sum(engine: &Engine, name: &NamespaceName) {
         ),
         Err(error) => println!("sum       {name}: unknown, {}", error.chain()),
     }
+}
+
+fn print_vector_finding(name: &NamespaceName, finding: &VectorFinding, is_repaired: bool) {
+    let (problem, repair) = match finding.fault {
+        VectorFault::Missing => (
+            "have a text and no vector",
+            "a server with the model now backfills them",
+        ),
+        _ => (
+            "have another vector than the model gives their text",
+            "replaced",
+        ),
+    };
+    let ids = Vec::from_iter(finding.ids.iter().map(|id| format!("{:?}", id.to_string())));
+    let repair = if is_repaired {
+        format!("; {repair}")
+    } else {
+        String::new()
+    };
+    println!(
+        "vectors   {name}: attribute `{}`: {} documents {problem}, first {}{repair}",
+        finding.attribute,
+        finding.n_documents,
+        ids.join(", ")
+    );
 }
 
 fn print_summary(report: &CheckReport) {

@@ -112,7 +112,7 @@ struct InspectArgs {
 struct FsckArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Rebuild damaged index files, rewrite damaged copies and remove stale quarantine markers; report objects that must be
+    /// Rebuild damaged index files, rewrite damaged copies, remove stale quarantine markers and have missing vectors made; report objects that must be
     /// restored from a backup
     #[arg(long)]
     repair: bool,
@@ -122,6 +122,10 @@ struct FsckArgs {
     /// Also print each namespace's document count and a checksum that is stable across flushes and merges
     #[arg(long)]
     sum: bool,
+    /// Also have the models embed every text again, and report vectors that differ; with --repair, replace them. Providers charge
+    /// for this
+    #[arg(long)]
+    compare_vectors: bool,
     /// Namespace to check [default: all]
     namespace: Option<String>,
 }
@@ -196,6 +200,7 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
                 repair: args.repair,
                 accept_loss: args.accept_loss,
                 sum: args.sum,
+                compare_vectors: args.compare_vectors,
             };
             fsck::fsck(&settings, args.namespace.as_deref(), options)
         }),

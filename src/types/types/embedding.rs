@@ -63,9 +63,6 @@ pub struct BackfillTexts {
 pub enum EmbeddingUpdate {
     /// Pauses, resumes or stops its backfill. Resuming a complete one looks again for texts without a vector.
     SetBackfill(Backfill),
-    /// Records that every text has its vector.
-    #[doc(hidden)]
-    CompleteBackfill,
     /// Makes queries on the text attribute use it.
     MakePrimary,
     /// Ends it. The vectors stay.

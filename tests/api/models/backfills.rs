@@ -113,11 +113,13 @@ async fn pause_and_lasting_failure_hold_on_every_server_until_it_is_resumed() {
         json!([{"backfill": "paused", "remaining_rows": 24}]),
     );
 
-    provider.fail(Fault::Status(
-        400,
-        None,
-        json!({"error": {"message": "bad input"}}),
-    ));
+    for _ in ["the batch", "the probe"] {
+        provider.fail(Fault::Status(
+            400,
+            None,
+            json!({"error": {"message": "bad input"}}),
+        ));
+    }
     rig.ok("PATCH", EMBEDDING, json!({"backfill": "running"}))
         .await;
     backfill(&rig).await;
@@ -192,14 +194,10 @@ async fn branch_and_restore_carry_on_their_own_backfill_and_a_merge_waits_for_it
     assert_eq!(embedded_texts(&rig, "t").await, numbered_texts(3));
 
     provider.take_texts();
-    rig.refused(
-        "POST",
-        "undo",
-        json!({"since": {"snapshot": "s"}}),
-        400,
-        "a text from before",
-    )
-    .await;
+    let undo = rig
+        .ok("POST", "undo", json!({"since": {"snapshot": "s"}}))
+        .await;
+    assert_includes(&undo, json!({"rows_matched": 1, "rows_upserted": 1}));
     rig.post("snapshots/s/restore").await;
     assert_eq!(provider.take_texts(), NO_TEXTS);
     assert_includes(
@@ -213,7 +211,7 @@ async fn branch_and_restore_carry_on_their_own_backfill_and_a_merge_waits_for_it
 
 #[tokio::test]
 async fn backfill_that_exceeds_a_quota_fails_with_its_name() {
-    let (rig, _provider) = start_with_texts(3).await;
+    let (rig, provider) = start_with_texts(3).await;
     rig.ok(
         "PUT",
         "/v1/admin/namespaces/t/quotas",
@@ -228,6 +226,7 @@ async fn backfill_that_exceeds_a_quota_fails_with_its_name() {
                 .contains("Storage quota exceeded"),
         "{failed}"
     );
+    assert_eq!(provider.take_texts(), NO_TEXTS);
 }
 
 /// Each round lets one batch commit, and kills the server during the next call, after random writes and maintenance.

@@ -3,6 +3,7 @@
 mod backfills;
 #[cfg(target_os = "linux")]
 mod capped;
+mod derived;
 mod growth;
 mod history;
 mod identity;
@@ -16,6 +17,7 @@ mod queries;
 mod refusals;
 mod schemas;
 mod semantic;
+mod stuck;
 mod switch;
 mod writes;
 

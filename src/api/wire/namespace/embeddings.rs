@@ -34,7 +34,8 @@ object! {
 object! {
     /// A change to an embedding, with exactly one field.
     pub struct EmbeddingChange {
-        /// `paused` stops the backfill, and `running` resumes it, also after a failure.
+        /// `paused` stops the backfill, and `running` resumes it, also after a failure or during a wait. A complete one looks
+        /// again for texts without a vector.
         backfill: Option<String>,
         /// True makes queries on the text attribute use this embedding.
         primary: Option<bool>,
@@ -153,7 +154,7 @@ struct EmbeddingView {
     backfill: &'static str,
     /// The documents whose texts have no vector yet.
     remaining_rows: u64,
-    /// The cause, if the backfill has failed.
+    /// The cause, if the backfill has failed, waits after an error, or has skipped a text.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
@@ -163,7 +164,7 @@ impl From<Vec<EmbeddingStatus>> for Embeddings {
         let view = |status: EmbeddingStatus| {
             let (backfill, error) = match status.embedding.backfill {
                 None => ("complete", None),
-                Some(Backfill::Running) => ("running", None),
+                Some(Backfill::Running) => ("running", status.last_error),
                 Some(Backfill::Paused) => ("paused", None),
                 Some(Backfill::Failed(error)) => ("failed", Some(error)),
             };

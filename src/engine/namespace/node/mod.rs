@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 use self::admission::Admission;
 use self::growth::GrowthBudget;
@@ -99,6 +99,8 @@ pub(crate) struct NodeState {
     pub(crate) compute: Arc<ComputePool>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) models: Models,
+    /// Signals that an open namespace may have a backfill that nobody here works on.
+    pub(crate) backfills_due: Notify,
     pub(crate) tasks: Tasks,
     /// The other servers, once this node has joined them.
     pub(crate) fleet: OnceLock<Arc<Fleet>>,
@@ -163,6 +165,7 @@ impl NodeState {
         };
         Self {
             models: Models::new(&options.models, model_context),
+            backfills_due: Notify::new(),
             bucket: Arc::clone(&bucket),
             clock: world.clock,
             entropy: world.entropy,

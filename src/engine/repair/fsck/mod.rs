@@ -124,6 +124,8 @@ pub struct CheckReport {
     pub mended: u64,
     /// Prefixes that were not read.
     pub skipped: u64,
+    /// Live namespaces with an embedding, whose vectors `check_embeddings` can check.
+    pub embedded: u64,
 }
 
 impl CheckReport {
@@ -348,6 +350,8 @@ impl Checker<'_> {
             self.count_as_dropped();
             return Ok(());
         }
+        let schema = scan.newest_state.as_ref().map(|state| &state.schema);
+        self.summary.embedded += u64::from(schema.is_some_and(|schema| schema.has_embeddings()));
         for finding in &scan.findings {
             self.report(finding.clone());
         }

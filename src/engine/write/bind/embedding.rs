@@ -70,10 +70,12 @@ fn apply_update(
         .and_then(|attribute| attribute.embedding.clone());
     let mut embedding = embedding.ok_or_else(|| Error::invalid("no model fills it"))?;
     match update {
+        EmbeddingUpdate::SetBackfill(Backfill::Running) => {
+            embedding.backfill = Some(Backfill::Running)
+        }
         EmbeddingUpdate::SetBackfill(state) => {
             embedding.backfill = embedding.backfill.and(Some(state.clone()))
         }
-        EmbeddingUpdate::CompleteBackfill => embedding.backfill = None,
         EmbeddingUpdate::MakePrimary if embedding.is_secondary && embedding.backfill.is_some() => {
             return Err(Error::invalid(
                 "its backfill is not complete, so queries would miss documents: wait for it, or resume it",

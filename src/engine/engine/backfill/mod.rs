@@ -1,0 +1,87 @@
+//! Backfills: the work that embeds the texts which were stored before their embedding.
+//!
+//! Every write brings its own vectors, so between two restores the documents that lack one only become fewer, and their texts never
+//! change. One pass in the order of ids therefore completes the work, and any server can take it up from the documents alone.
+//! Reasons: `docs/decisions/0020-backfills-keep-no-cursor.md`.
+//!
+//! Read `job.rs` first. `pace.rs` decides its batches and waits, `texts.rs` reads its documents, and `check.rs` serves `fsck`.
+
+mod check;
+mod job;
+mod pace;
+mod places;
+mod texts;
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures::future::{Either, select};
+use futures::stream::{FuturesUnordered, StreamExt};
+
+pub use self::check::{EmbeddingCheck, VectorFault, VectorFinding, check_embeddings};
+use self::job::{BackfillJob, running_backfills};
+use self::places::Places;
+pub(super) use self::texts::unembedded_filter;
+use super::Engine;
+use crate::boxed;
+use crate::runtime::clock::sleep_ms;
+
+/// The least time between two searches of the open namespaces for work, milliseconds.
+const SEARCH_INTERVAL_MS: u64 = 200;
+
+/// The moment at which local models are downloaded and loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ModelLoading {
+    /// So that no request has to wait for it.
+    AtStart,
+    /// So that a program which embeds nothing needs neither the network nor the memory.
+    OnFirstUse,
+}
+
+impl Engine {
+    /// Loads the local models, then runs the backfills of the open namespaces, until the engine drains. Cancel safe.
+    pub async fn run_models(&self) {
+        self.run_models_with(ModelLoading::AtStart).await;
+    }
+
+    #[boxed]
+    pub(crate) async fn run_models_with(&self, loading: ModelLoading) {
+        if !self.shared.models.is_empty() {
+            let load = async {
+                if loading == ModelLoading::AtStart {
+                    self.shared.models.load_all().await;
+                }
+            };
+            let work = futures::future::join(load, self.run_backfills());
+            select(pin!(self.shared.shutdown.triggered()), pin!(work)).await;
+        }
+    }
+
+    async fn run_backfills(&self) {
+        let places = Places::new();
+        let mut jobs = FuturesUnordered::new();
+        let mut started = BTreeSet::new();
+        loop {
+            for namespace in self.catalog.open_namespaces() {
+                for (target, embedding) in running_backfills(&namespace.view().state) {
+                    let key = (namespace.id(), target.to_owned());
+                    let has_model = self.shared.models.embedder(&embedding.model).is_ok();
+                    if has_model && started.insert(key.clone()) {
+                        let job = BackfillJob::new(self, &places, Arc::clone(&namespace), target);
+                        jobs.push(async move { (job.run().await, key).1 });
+                    }
+                }
+            }
+            let is_due = async {
+                sleep_ms(SEARCH_INTERVAL_MS).await;
+                self.shared.backfills_due.notified().await;
+            };
+            if jobs.is_empty() {
+                is_due.await;
+            } else if let Either::Left((Some(key), _)) = select(jobs.next(), pin!(is_due)).await {
+                started.remove(&key);
+            }
+        }
+    }
+}
