@@ -70,6 +70,9 @@ impl Simulation {
             .read(name)
             .await?
             .ok_or(format!("`{name}` is missing"))?;
+        if self.features.has_texts {
+            self.check_vectors(server, name).await?;
+        }
         let expected = expected.into_iter().map(|one| one.visible(self.moment()));
         let expected: BTreeSet<Documents> = expected.collect();
         if expected.contains(&found) {

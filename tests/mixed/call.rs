@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
+use super::embeddings::TARGETS;
+
 /// The attribute that holds a document's expiry, in Unix seconds.
 pub(super) const EXPIRES_AT: &str = "$expires_at";
 /// The attribute that is dropped, added again, and made filterable or not.
 pub(super) const DROPPED: &str = "c";
 /// The attribute that is widened to `float`.
 pub(super) const WIDENED: &str = "a";
+/// The attribute that models embed. Its value 1 is sent as `t1`.
+pub(super) const TEXT: &str = "text";
 
 /// The attributes of a document.
 pub(super) type Fields = BTreeMap<&'static str, i64>;
@@ -44,6 +48,24 @@ pub(super) enum Route {
     Bulk { receipt: u64 },
     /// The engine's bulk load, which writes a segment without the log.
     Segment,
+    /// A batch of such a load that is durable only with the next.
+    Buffered,
+}
+
+impl Route {
+    /// Whether it is a call of the engine, which passes no check of keys or statuses.
+    pub(super) fn is_of_engine(self) -> bool {
+        matches!(self, Self::Segment | Self::Buffered)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EmbeddingChange {
+    Add,
+    Pause,
+    Resume,
+    MakePrimary,
+    End,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,6 +108,8 @@ pub(super) enum Action {
     DropAttribute,
     SetFilterable(bool),
     Widen,
+    /// Changes the embedding of this vector attribute.
+    Embedding(&'static str, EmbeddingChange),
     Flush,
     Compact,
     Expire,
@@ -172,13 +196,19 @@ impl Action {
                 Route::Rows => "write",
                 Route::Batch => "batch",
                 Route::Bulk { .. } => "bulk load",
-                Route::Segment => "bulk load of a segment",
+                Route::Segment | Route::Buffered => "bulk load of a segment",
             },
             Self::BeginLoad(_) => "load begun",
             Self::CommitLoad(_) => "load committed",
             Self::DropAttribute => "attribute dropped",
             Self::SetFilterable(_) => "attribute option changed",
             Self::Widen => "attribute widened",
+            Self::Embedding(_, change) => match change {
+                EmbeddingChange::Add => "embedding added",
+                EmbeddingChange::Pause | EmbeddingChange::Resume => "backfill paused or resumed",
+                EmbeddingChange::MakePrimary => "model switched",
+                EmbeddingChange::End => "embedding ended",
+            },
             Self::Flush => "flush",
             Self::Compact => "compaction",
             Self::Expire => "expiry",
@@ -195,6 +225,13 @@ impl Action {
             Self::Undelete => "undelete",
             Self::CreateKey(_) | Self::RotateKey(_) | Self::RevokeKey(_) => "key changed",
             Self::SetReadOnly(_) => "status changed",
+        }
+    }
+
+    pub(super) fn route(&self) -> Option<Route> {
+        match self {
+            Self::Write { route, .. } => Some(*route),
+            _ => None,
         }
     }
 
@@ -232,7 +269,7 @@ impl Call {
                     idempotency_key: Some(*receipt),
                     ..post(bulk_path(has_vectors), Value::Null)
                 },
-                Route::Segment => return None,
+                Route::Segment | Route::Buffered => return None,
             },
             Action::DropAttribute => post("schema", json!({DROPPED: {"drop": true}})),
             Action::SetFilterable(on) => post(
@@ -240,6 +277,7 @@ impl Call {
                 json!({DROPPED: {"type": "int", "filterable": on}}),
             ),
             Action::Widen => post("schema", json!({WIDENED: "float"})),
+            Action::Embedding(target, change) => embedding_request(name, target, *change),
             Action::Flush => post("flush", Value::Null),
             Action::Compact => post("compact", Value::Null),
             Action::Expire => post("expire", Value::Null),
@@ -286,16 +324,39 @@ impl Call {
     }
 }
 
+fn embedding_request(name: &str, target: &str, change: EmbeddingChange) -> Request {
+    let (method, body) = match change {
+        EmbeddingChange::Add => {
+            let model = BTreeMap::from(TARGETS)[target];
+            ("PUT", json!({"source": TEXT, "model": model}))
+        }
+        EmbeddingChange::Pause => ("PATCH", json!({"backfill": "paused"})),
+        EmbeddingChange::Resume => ("PATCH", json!({"backfill": "running"})),
+        EmbeddingChange::MakePrimary => ("PATCH", json!({"primary": true})),
+        EmbeddingChange::End => ("DELETE", Value::Null),
+    };
+    let path = format!("/v1/namespaces/{name}/embeddings/{target}");
+    Request::new(method, path, &body)
+}
+
+fn json_of(name: &str, value: Option<i64>) -> (String, Value) {
+    let value = match value {
+        Some(number) if name == TEXT => json!(format!("t{number}")),
+        _ => json!(value),
+    };
+    (name.to_owned(), value)
+}
+
 /// The attributes of an edit as JSON, with the id if there is one.
 fn object(id: Option<u64>, edit: &Edit) -> Value {
     let mut object: Map<String, Value> = match edit {
         Edit::Upsert(fields) => fields
             .iter()
-            .map(|(name, value)| ((*name).to_owned(), json!(value)))
+            .map(|(name, value)| json_of(name, Some(*value)))
             .collect(),
         Edit::Patch(patch) => patch
             .iter()
-            .map(|(name, value)| ((*name).to_owned(), json!(value)))
+            .map(|(name, value)| json_of(name, *value))
             .collect(),
         Edit::Delete | Edit::SoftDelete | Edit::Restore => Map::new(),
     };

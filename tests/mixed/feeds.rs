@@ -125,6 +125,9 @@ impl Simulation {
             if response.status == 410 && may_be_gone && consumer.since["seq"] != 0 {
                 (consumer.since, cursor) = (json!({"seq": 0}), Value::Null);
                 consumer.copy.clear();
+                if consumer.identity == namespace.identity && self.options.flush.history_ms > 0 {
+                    self.world.count("history ended by the log's size");
+                }
                 continue;
             }
             let mut body = response.ok("poll")?;

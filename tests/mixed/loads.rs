@@ -39,7 +39,7 @@ impl Simulation {
         name: &NamespaceName,
         load: &Load,
     ) -> Result<()> {
-        let mut sample = batch_of(None, &load.edits(), self.has_vectors);
+        let mut sample = batch_of(None, &load.edits(), self.features.has_vectors);
         for (document, id) in sample.upserts.iter_mut().zip(0..) {
             document.id = RawValue::Uint(id);
         }
@@ -48,7 +48,9 @@ impl Simulation {
         let mut segments = Vec::new();
         for task in load.tasks.iter().chain(load.tasks.first()) {
             let mut writer = engine.segment_writer(name, &job).await?;
-            writer.write(batch_of(None, task, self.has_vectors)).await?;
+            writer
+                .write(batch_of(None, task, self.features.has_vectors))
+                .await?;
             segments.extend(writer.finish().await?);
         }
         let dropped = segments.split_off(load.tasks.len());

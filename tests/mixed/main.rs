@@ -1,19 +1,20 @@
 //! All features at once: writes, batches, expiry, soft deletes, purges, schema changes, bulk and distributed loads, branches, merges,
-//! snapshots, backups, undo, feeds and keys, drawn at random and sent through the HTTP router of two servers, beside compaction,
-//! store faults, stalls and kills.
+//! snapshots, backups, undo, feeds, keys, backfills and changes of model, drawn at random and sent through the HTTP router of two
+//! servers, beside compaction, a limit on the log's size, store faults, stalls and kills.
 //!
 //! A run is a series of rounds. In each, a few clients call at once. Some order of their calls must explain every response and
 //! the state afterwards, by a reference model that shares no code with the engine.
 //!
 //! Read `round.rs` first. `draw/` has the workload, `model/` the expected results, `judge.rs` the search for an order,
-//! `feeds.rs` the consumers of change feeds, `vectors.rs` the vector searches, `loads.rs` the steps of distributed loads, and
-//! `audit.rs` the restores of every snapshot and backup.
+//! `feeds.rs` the consumers of change feeds, `vectors.rs` the vector searches, `embeddings.rs` the models and their vectors,
+//! `loads.rs` the steps of distributed loads, and `audit.rs` the restores of every snapshot and backup.
 //!
 //! `ELACSYM_TEST_SEEDS`, `ELACSYM_TEST_SEED` and `ELACSYM_TEST_SIM` select seeds as in `tests/sim`.
 
 mod audit;
 mod call;
 mod draw;
+mod embeddings;
 mod feeds;
 mod judge;
 mod loads;
@@ -25,9 +26,11 @@ mod vectors;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use elacsym::background::BackgroundOptions;
 use elacsym::engine::{Compaction, GarbageCollection};
+use elacsym::runtime::clock::within_ms;
 use elacsym::store::StoreKind;
 use harness::link::Faults;
 use harness::network::Network;
@@ -39,10 +42,11 @@ use parking_lot::Mutex;
 
 use self::call::{Key, Mark};
 use self::draw::Workload;
+use self::embeddings::Provider;
 use self::feeds::Consumer;
 use self::loads::Upload;
 use self::model::{Documents, Model};
-use self::server::Server;
+use self::server::{Features, Server};
 
 const SEEDS: SeedCounts = SeedCounts {
     default: 100,
@@ -61,7 +65,18 @@ const ROUND_MS: u64 = 1_200_000;
 const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 41] = [
+const EVENTS: [&str; 52] = [
+    "embedding added",
+    "embedding ended",
+    "backfill paused or resumed",
+    "model switched",
+    "model failed",
+    "vector of a text checked",
+    "text awaits its vector",
+    "merge of embedded texts",
+    "undo of embedded texts",
+    "bulk load of a large segment",
+    "history ended by the log's size",
     "write forwarded",
     "shard scanned",
     "mask sent",
@@ -111,9 +126,9 @@ type Verdict<T = ()> = Result<T, String>;
 struct Simulation {
     world: Arc<World>,
     store: Arc<Store>,
+    provider: Arc<Provider>,
     options: NodeOptions,
-    /// Whether documents have vectors, and so namespaces get vector indexes.
-    has_vectors: bool,
+    features: Features,
     /// The first may be killed, and is then replaced.
     servers: [Server; 2],
     /// The network, if the servers forward writes and share searches.
@@ -155,7 +170,7 @@ fn options(world: &World) -> NodeOptions {
                 age_ms: 1_000 * HOUR_MS,
                 keep_blocks: 0,
                 history_ms: random.pick(&[0, DAY_MS, DAY_MS, DAY_MS, DAY_MS]),
-                max_log_bytes: 0,
+                max_log_bytes: random.pick(&[0, 0, 0, 0, 0, 4_000]),
                 block_slots: random.between(4, 32) as u32,
             },
             compaction,
@@ -184,15 +199,25 @@ fn simulate(seed: u64, keep_trace: bool) -> Outcome {
         let kind = world.choose(|random| random.pick(&[StoreKind::Http, StoreKind::Local]));
         let store = Arc::new(Store::new(kind, StoreDefect::None));
         let options = options(&world);
-        world.note(format_args!("{options:?}"));
+        let features = Features {
+            has_vectors: seed % 4 == 3,
+            has_texts: matches!(seed % 8, 0 | 1 | 7),
+            has_large_runs: seed % 5 == 2,
+        };
+        world.note(format_args!("{options:?} {features:?}"));
+        let provider = Arc::new(Provider {
+            world: Arc::clone(&world),
+            is_down: AtomicBool::new(false),
+        });
         let mut simulation = Simulation {
             servers: ["first", "second"]
-                .map(|label| Server::start(&world, &store, options, label.to_owned())),
-            workload: world.choose(Workload::new),
+                .map(|label| Server::start(&provider, &store, options, features, label.to_owned())),
+            workload: world.choose(|random| Workload::new(random, features)),
             world: Arc::clone(&world),
             store,
+            provider,
             options,
-            has_vectors: seed % 4 == 3,
+            features,
             network: seed.is_multiple_of(3).then(|| Network::new(&world, 100)),
             round: 0,
             possible: vec![Model::default()],
@@ -232,7 +257,8 @@ impl Simulation {
                 .world
                 .choose(|random| self.workload.draw(random, model, marks, moment));
             self.restore_snapshots_before(&plan).await?;
-            self.play(&plan).await?;
+            let round = within_ms(ROUND_MS, Box::pin(self.play(&plan))).await;
+            round.ok_or("a call never ends")??;
             if self.possible.is_empty() {
                 self.world.count(ABANDONED);
                 return Ok(());
@@ -240,6 +266,7 @@ impl Simulation {
             self.forget_loads();
             self.poll_feeds(false).await?;
         }
+        self.provider.is_down.store(false, Ordering::Relaxed);
         self.poll_feeds(true).await?;
         self.audit().await
     }
@@ -250,11 +277,17 @@ impl Simulation {
 
     fn start_server(&self, role: &str) -> Server {
         let label = format!("{role}{}", self.round);
-        Server::start(&self.world, &self.store, self.options, label)
+        Server::start(
+            &self.provider,
+            &self.store,
+            self.options,
+            self.features,
+            label,
+        )
     }
 
     fn keeps_history(&self) -> bool {
-        self.options.flush.history_ms > 0
+        self.options.flush.history_ms > 0 && self.options.flush.max_log_bytes == 0
     }
 }
 

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::call::{Action, Call, DROPPED, EXPIRES_AT, Fields, Mark, Request};
+use super::call::{Action, Call, DROPPED, EXPIRES_AT, Fields, Mark, Request, TEXT};
+use super::embeddings::Embeddings;
 use super::model::{Documents, Model, Moment};
 use super::server::{OPERATOR, Server};
 use super::{Simulation, Verdict};
@@ -22,6 +23,7 @@ pub(super) struct Scope {
 pub(super) struct Observation {
     /// The visible documents, and whether the schema has the attribute that gets dropped.
     namespaces: BTreeMap<String, (Documents, bool)>,
+    embeddings: BTreeMap<String, Embeddings>,
     snapshots: BTreeSet<String>,
     backups: BTreeSet<String>,
     /// The targets of the access log's entries, sorted.
@@ -65,6 +67,10 @@ impl Scope {
             let contents = &namespace.contents;
             let state = (contents.visible(moment), contents.dropped.is_some());
             expected.namespaces.insert(name.clone(), state);
+            if !contents.embeddings.is_empty() {
+                let embeddings = contents.embeddings.clone();
+                expected.embeddings.insert(name.clone(), embeddings);
+            }
             if self.has_snapshots {
                 expected
                     .snapshots
@@ -84,6 +90,9 @@ pub(super) fn parse_row(row: &Value) -> (u64, Fields) {
     let mut fields = Fields::new();
     for name in ["a", "b", "c"] {
         fields.extend(row[name].as_f64().map(|value| (name, value as i64)));
+    }
+    if let Some(text) = row[TEXT].as_str() {
+        fields.insert(TEXT, text[1..].parse().expect("a letter and a number"));
     }
     if let Some(time) = row[EXPIRES_AT].as_str() {
         let time = chrono::DateTime::parse_from_rfc3339(time).expect("a time");
@@ -115,7 +124,13 @@ impl Server {
 }
 
 impl Simulation {
-    pub(super) async fn observe(&mut self, scope: &Scope) -> Verdict<Observation> {
+    /// Also returns the namespaces whose backfills are all complete.
+    pub(super) async fn observe(
+        &mut self,
+        scope: &Scope,
+        ends_backfills: bool,
+    ) -> Verdict<(Observation, Vec<String>)> {
+        let mut complete_names = Vec::new();
         let (mut found, mut marks) = (Observation::default(), Vec::new());
         let server = self.any_server();
         for name in &scope.names {
@@ -129,7 +144,17 @@ impl Simulation {
                 continue;
             };
             marks.push((name.clone(), seq));
-            if self.has_vectors && !documents.is_empty() {
+            if self.features.has_texts {
+                if ends_backfills {
+                    server.await_backfills(name).await?;
+                }
+                let (embeddings, is_complete) = self.check_vectors(server, name).await?;
+                if !embeddings.is_empty() {
+                    found.embeddings.insert(name.clone(), embeddings);
+                }
+                complete_names.extend(is_complete.then(|| name.clone()));
+            }
+            if self.features.has_vectors && !documents.is_empty() {
                 self.search(server, name, &documents).await?;
             }
             let has_dropped = !get("schema").await?[DROPPED].is_null();
@@ -156,6 +181,6 @@ impl Simulation {
                 .or_default()
                 .push(Mark { round, seq });
         }
-        Ok(found)
+        Ok((found, complete_names))
     }
 }

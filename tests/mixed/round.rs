@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use elacsym::engine::BulkLoad;
 use elacsym::error::Error;
@@ -13,7 +14,7 @@ use elacsym::types::{DistanceMetric, NamespaceName};
 use harness::network::{DISCOVERY_MS, Network};
 use harness::trap::Trap;
 
-use super::call::{Action, Call, Edit, Key, Route, vector_of};
+use super::call::{Action, Call, Edit, Key, Route, TEXT, vector_of};
 use super::draw::{Client, Fault, Plan};
 use super::judge::{self, Event};
 use super::model::{Model, Moment};
@@ -92,6 +93,9 @@ impl Simulation {
             }
         };
         self.world.set_stormy(plan.is_stormy);
+        self.provider
+            .is_down
+            .store(plan.is_provider_down, Ordering::Relaxed);
         let clients = plan.clients.iter().map(|client| self.run_client(client));
         let (events, ()) = futures::join!(futures::future::join_all(clients), stall);
         self.world.set_stormy(false);
@@ -103,11 +107,11 @@ impl Simulation {
             self.servers[0] = self.start_server("first");
             self.servers[0].refresh().await?;
         }
-        self.check(&events.concat()).await
+        self.check(&events.concat(), !plan.is_provider_down).await
     }
 
     /// Keeps the states that explain the events and what is read after them; none if they are too many to search.
-    async fn check(&mut self, events: &[Event]) -> Verdict {
+    async fn check(&mut self, events: &[Event], ends_backfills: bool) -> Verdict {
         let moment = self.moment();
         let calls = events.iter().map(|event| &event.call);
         let names: BTreeSet<String> = calls
@@ -117,7 +121,7 @@ impl Simulation {
             .cloned()
             .collect();
         let scope = super::observe::Scope::of(names, calls);
-        let found = self.observe(&scope).await?;
+        let (found, complete_names) = self.observe(&scope, ends_backfills).await?;
         let Some(candidates) = judge::explain(&self.possible, events, moment) else {
             self.possible.clear();
             return Ok(());
@@ -139,6 +143,11 @@ impl Simulation {
                 scope.expected(&self.possible[0], moment),
                 String::from_iter(expected),
             ));
+        }
+        for model in &mut possible {
+            for name in &complete_names {
+                model.complete_backfills(name);
+            }
         }
         self.world
             .note(format_args!("{} states are possible", possible.len()));
@@ -165,6 +174,12 @@ impl Simulation {
             let goes_on = response
                 .as_ref()
                 .is_some_and(|response| response.status == 200);
+            let is_buffered =
+                |event: &&mut Event| event.call.action.route() == Some(Route::Buffered);
+            for earlier in events.iter_mut().filter(is_buffered) {
+                earlier.ended = ended;
+                earlier.response.take_if(|_| !goes_on);
+            }
             events.push(Event {
                 call: call.clone(),
                 began,
@@ -190,21 +205,28 @@ impl Simulation {
             }
             _ => {}
         }
-        let Some(request) = call.request(self.has_vectors) else {
-            let Action::Write { key, edits, .. } = &call.action else {
+        let Some(request) = call.request(self.features.has_vectors) else {
+            let Action::Write { key, route, edits } = &call.action else {
                 return Response::of_engine(engine.collect(&name, false).await);
             };
             let load = load.get_or_insert_with(|| BulkLoad::new(engine, &name));
             let loaded = async {
                 load.write(
-                    &Arc::new(batch_of(Some(key), edits, self.has_vectors)),
+                    &Arc::new(batch_of(Some(key), edits, self.features.has_vectors)),
                     None,
                 )
                 .await?;
                 if load.is_buffering() {
                     self.world.count("bulk load of a segment");
                 }
-                load.flush().await
+                if *route == Route::Segment {
+                    load.flush().await?;
+                }
+                let commits = load.take_commits();
+                if commits.iter().any(|commit| commit.rows_upserted > Some(2)) {
+                    self.world.count("bulk load of a large segment");
+                }
+                Ok(())
             };
             return Response::of_engine(loaded.await);
         };
@@ -228,20 +250,25 @@ impl Simulation {
 
     fn count(&self, call: &Call, response: Option<&Response>) {
         let is_merge = matches!(call.action, Action::Merge { .. });
-        let is_engine_load = matches!(
-            call.action,
-            Action::Write {
-                route: Route::Segment,
-                ..
-            }
-        );
+        let is_engine_load = call.action.route().is_some_and(Route::is_of_engine);
+        let namespace = self.possible[0].namespaces.get(&call.namespace);
+        let is_embedded = namespace.is_some_and(|own| !own.contents.embeddings.is_empty());
         match response {
             None if is_merge => self.world.count("merge in doubt"),
             Some(Response { status: 409, .. }) if is_merge => self.world.count("merge conflict"),
             Some(Response { status: 409, .. }) if matches!(call.action, Action::CommitLoad(_)) => {
                 self.world.count("load ended");
             }
+            Some(Response { status: 410, .. }) if self.options.flush.history_ms > 0 => {
+                self.world.count("history ended by the log's size");
+            }
             Some(Response { status: 200, body }) if !is_engine_load => {
+                match call.action {
+                    _ if !is_embedded || body["commits"] == 0 => {}
+                    Action::Merge { .. } => self.world.count("merge of embedded texts"),
+                    Action::Undo { .. } => self.world.count("undo of embedded texts"),
+                    _ => {}
+                }
                 self.world.count(call.action.name());
                 let purged = ["purged_count", "expired_count"].map(|field| body[field].as_u64());
                 self.world
@@ -265,7 +292,10 @@ pub(super) fn batch_of(key: Option<&Key>, edits: &[(u64, Edit)], has_vectors: bo
             id: RawValue::Uint(*id),
             attributes: fields
                 .iter()
-                .map(|(name, value)| ((*name).into(), RawValue::Int(*value)))
+                .map(|(name, value)| match *name {
+                    TEXT => (TEXT.into(), RawValue::String(format!("t{value}").into())),
+                    name => (name.into(), RawValue::Int(*value)),
+                })
                 .chain(has_vectors.then(|| ("vector".into(), vector)))
                 .collect(),
         }

@@ -11,18 +11,29 @@ use elacsym::runtime::{ComputePool, MemoryBudget};
 use elacsym::tenancy::Tenancy;
 use harness::node::{Node, NodeOptions};
 use harness::store::Store;
-use harness::world::World;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::Verdict;
 use super::call::Request;
+use super::embeddings::{self, Provider};
 
 /// The secret of the operator's key.
 pub(super) const OPERATOR: &str = "secret";
 const OPERATOR_DIGEST: &str =
     "root:2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
+
+/// The features that only some seeds have.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Features {
+    /// Whether documents have vectors, and so namespaces get vector indexes.
+    pub(super) has_vectors: bool,
+    /// Whether documents have texts, which models embed.
+    pub(super) has_texts: bool,
+    /// Whether the later batches of a bulk load share a segment.
+    pub(super) has_large_runs: bool,
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct Response {
@@ -40,6 +51,7 @@ impl Response {
             };
         };
         let status = match error.kind() {
+            ErrorKind::InvalidRequest => 400,
             ErrorKind::NotFound => 404,
             ErrorKind::Conflict => 409,
             ErrorKind::Unavailable | ErrorKind::OutcomeUnknown => 503,
@@ -75,20 +87,28 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn start(
-        world: &Arc<World>,
+        provider: &Arc<Provider>,
         store: &Arc<Store>,
         options: NodeOptions,
+        features: Features,
         label: String,
     ) -> Self {
         let adjust = |options: &mut EngineOptions| {
             // The second batch of a bulk load becomes a segment.
             options.bulk_bytes = 48;
+            if features.has_large_runs {
+                options.flush_bytes = 64;
+                options.bulk_bytes = 1 << 20;
+                options.compaction.policy.target_bytes = 3_000;
+            }
+            options.models = embeddings::models();
+            options.model_endpoint = Some(Arc::clone(provider) as _);
             options.expiry_grace_ms = 0;
             options.vector_index.min_rows = 2;
             options.vector_index.quiet_ms = 50;
             options.write_limits = WriteLimits::default();
         };
-        let node = Node::start_with(world, store, options, None, label, adjust);
+        let node = Node::start_with(&provider.world, store, options, None, label, adjust);
         let mut settings = Settings::default();
         settings.auth.key_digests = Vec::from_iter(KeyDigest::parse(OPERATOR_DIGEST));
         let tenancy = Arc::new(Tenancy::new(&node.engine, &settings).expect("valid settings"));

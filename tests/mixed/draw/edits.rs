@@ -2,7 +2,7 @@
 
 use super::{Draw, IDS, WRITERS};
 use crate::ROUND_MS;
-use crate::call::{Action, DROPPED, EXPIRES_AT, Edit, Fields, Key, Patch, Route};
+use crate::call::{Action, DROPPED, EXPIRES_AT, Edit, Fields, Key, Patch, Route, TEXT};
 
 /// Few values, so that documents return to earlier versions.
 const VALUES: u64 = 4;
@@ -29,7 +29,7 @@ impl Draw<'_> {
         self.key(name)
     }
 
-    fn value(&mut self) -> i64 {
+    pub(super) fn value(&mut self) -> i64 {
         self.random.below(VALUES) as i64
     }
 
@@ -40,6 +40,9 @@ impl Draw<'_> {
     /// A document without an expiry. Each has `a` and `b`, so that every schema does.
     fn fields(&mut self) -> Fields {
         let mut fields = Fields::from([("a", self.value()), ("b", self.value())]);
+        if self.workload.features.has_texts {
+            fields.insert(TEXT, self.value());
+        }
         if self.random.below(3) == 0 {
             fields.insert(DROPPED, self.value());
         }
@@ -60,7 +63,13 @@ impl Draw<'_> {
             (EXPIRES_AT, self.random.pick(&[Some(expiry), None]))
         } else {
             let value = Some(self.value()).filter(|_| self.random.below(8) > 0);
-            (self.random.pick(&["a", "a", "b", "b", DROPPED]), value)
+            let names = ["a", "a", "b", "b", DROPPED, TEXT, TEXT];
+            let n_names = if self.workload.features.has_texts {
+                7
+            } else {
+                5
+            };
+            (self.random.pick(&names[..n_names]), value)
         };
         Edit::Patch(Patch::from([(name, value)]))
     }

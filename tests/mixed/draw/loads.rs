@@ -1,9 +1,9 @@
-//! Distributed loads. Each begins in one round and commits in later ones, so that any other round can come between.
+//! Bulk and distributed loads. The latter each begin in one round and commit in later ones, so that any other round can come between.
 
 use std::collections::BTreeMap;
 
 use super::{Draw, Fault, SLOW_FLUSH, Workload};
-use crate::call::{Action, Load};
+use crate::call::{Action, Load, Route};
 use crate::loads::Upload;
 
 impl Workload {
@@ -16,6 +16,44 @@ impl Workload {
 }
 
 impl Draw<'_> {
+    pub(super) fn load(&mut self) {
+        let (key, ids) = (self.any_key(), self.ids());
+        let earlier = Vec::from_iter(
+            self.workload
+                .loads
+                .iter()
+                .filter(|load| load.namespace == self.name)
+                .cloned(),
+        );
+        let is_allowed = self.model.is_valid(key) && !self.model.read_only.contains(&self.name);
+        match self.random.below(3) {
+            0 if !earlier.is_empty() => {
+                let action = self.random.pick(&earlier).action;
+                self.exposed(action);
+            }
+            // The engine's call passes no check of keys or statuses.
+            1 if is_allowed => {
+                let more = self.ids();
+                let mut batches =
+                    Vec::from([ids, more].map(|ids| self.upserts(key, Route::Segment, ids)));
+                if self.workload.features.has_large_runs {
+                    batches.push(self.upserts(key, Route::Buffered, vec![0, 1]));
+                    batches.push(self.upserts(key, Route::Segment, vec![2]));
+                }
+                self.client(0, 0, &self.name.clone(), batches);
+            }
+            _ => {
+                let receipt = self.workload.n_calls;
+                let load = self.upserts(key, Route::Bulk { receipt }, ids);
+                self.exposed(load);
+                self.workload
+                    .loads
+                    .push(self.plan.clients[0].calls[0].clone());
+            }
+        }
+        self.disturb();
+    }
+
     pub(super) fn distributed_load(&mut self) {
         let loads = &mut self.workload.distributed_loads;
         let Some(last) = loads.iter().rposition(|(name, _)| *name == self.name) else {

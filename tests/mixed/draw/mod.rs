@@ -1,6 +1,7 @@
 //! The workload. Each seed favours a few kinds of rounds, so that rare features meet often in some seeds.
 
 mod edits;
+mod embeddings;
 mod loads;
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use harness::world::Delays;
 
 use super::call::{Action, Call, Key, Load, Mark, OnConflict, Route};
 use super::model::{Model, Moment};
+use super::server::Features;
 
 const WRITERS: [&str; 2] = ["ann", "bob"];
 /// Few ids, so that writes collide.
@@ -38,6 +40,10 @@ enum Kind {
     Restore,
     Lifecycle,
     Access,
+    Embedding,
+    /// A restore in the middle of a backfill.
+    BackfillRace,
+    Renewal,
 }
 
 const KINDS: [Kind; 14] = [
@@ -86,10 +92,12 @@ pub(super) struct Plan {
     pub(super) fault: Fault,
     /// Whether the network fails and delays requests.
     pub(super) is_stormy: bool,
+    pub(super) is_provider_down: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Workload {
+    features: Features,
     /// Each kind as often as it is favoured.
     kinds: Vec<Kind>,
     /// Shares of the edits, per thousand.
@@ -97,6 +105,8 @@ pub(super) struct Workload {
     soft_deleting: u64,
     n_calls: u64,
     last_undo_round: u64,
+    /// The last merge that may have brought only a plain vector to a document, a write that the model does not know of.
+    last_vector_merge_round: u64,
     /// The keys whose secrets the clients were given, oldest first.
     keys: Vec<Key>,
     /// The bulk loads so far, which may be sent again.
@@ -118,17 +128,30 @@ struct Draw<'a> {
 }
 
 impl Workload {
-    pub(super) fn new(random: &mut Random) -> Self {
+    pub(super) fn new(random: &mut Random, features: Features) -> Self {
         let mut kinds = vec![Kind::Writes; 3];
         for kind in KINDS {
             kinds.extend(vec![kind; random.pick(&[0, 0, 1, 1, 4])]);
         }
+        if features.has_texts {
+            for kind in [Kind::Embedding, Kind::Merge, Kind::Undo] {
+                kinds.extend(vec![kind; random.pick(&[2, 4, 8])]);
+            }
+            for kind in [Kind::BackfillRace, Kind::Renewal] {
+                kinds.extend(vec![kind; random.pick(&[0, 1, 3])]);
+            }
+        }
+        if features.has_large_runs {
+            kinds.extend([Kind::Load; 3]);
+        }
         Self {
+            features,
             kinds,
             expiring: random.pick(&[0, 100, 400]),
             soft_deleting: random.pick(&[0, 200, 600]),
             n_calls: 0,
             last_undo_round: 0,
+            last_vector_merge_round: 0,
             keys: Vec::new(),
             loads: Vec::new(),
             distributed_loads: Vec::new(),
@@ -170,6 +193,7 @@ impl Workload {
                 clients: Vec::new(),
                 fault,
                 is_stormy: random.below(2) == 0,
+                is_provider_down: false,
             },
             workload: self,
             random,
@@ -228,6 +252,9 @@ impl Draw<'_> {
             Kind::Restore => self.restore(),
             Kind::Lifecycle => self.lifecycle(),
             Kind::Access => self.access(),
+            Kind::Embedding => self.embedding(),
+            Kind::Renewal => self.renewal(),
+            Kind::BackfillRace => self.backfill_race(),
         }
     }
 
@@ -305,39 +332,6 @@ impl Draw<'_> {
         }
     }
 
-    fn load(&mut self) {
-        let (key, ids) = (self.any_key(), self.ids());
-        let earlier = Vec::from_iter(
-            self.workload
-                .loads
-                .iter()
-                .filter(|load| load.namespace == self.name)
-                .cloned(),
-        );
-        let is_allowed = self.model.is_valid(key) && !self.model.read_only.contains(&self.name);
-        match self.random.below(3) {
-            0 if !earlier.is_empty() => {
-                let action = self.random.pick(&earlier).action;
-                self.exposed(action);
-            }
-            // The engine's call passes no check of keys or statuses.
-            1 if is_allowed => {
-                let more = self.ids();
-                let batches = [ids, more].map(|ids| self.upserts(key, Route::Segment, ids));
-                self.client(0, 0, &self.name.clone(), batches.into());
-            }
-            _ => {
-                let receipt = self.workload.n_calls;
-                let load = self.upserts(key, Route::Bulk { receipt }, ids);
-                self.exposed(load);
-                self.workload
-                    .loads
-                    .push(self.plan.clients[0].calls[0].clone());
-            }
-        }
-        self.disturb();
-    }
-
     fn schema(&mut self) {
         let action = match self.random.below(6) {
             0 => Action::Widen,
@@ -379,6 +373,13 @@ impl Draw<'_> {
             return self.fork();
         }
         let (source, branch) = self.random.pick(&pairs);
+        if !self.model.namespaces[&branch]
+            .contents
+            .plain_vectors
+            .is_empty()
+        {
+            self.workload.last_vector_merge_round = self.moment.round;
+        }
         let merge = |random: &mut Random| Action::Merge {
             from: branch.clone(),
             on_conflict: random.pick(&[OnConflict::Refuse, OnConflict::Ours, OnConflict::Theirs]),
@@ -420,7 +421,8 @@ impl Draw<'_> {
     }
 
     fn undo(&mut self) {
-        let mut born = self.model.namespaces[&self.name].born_in_round;
+        let born = self.model.namespaces[&self.name].born_in_round;
+        let mut born = born.max(self.workload.last_vector_merge_round);
         // An undo whose writes have left the log counts as a write, and the model does not know when they leave.
         if !self.moment.keeps_history {
             born = born.max(self.workload.last_undo_round);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Moment;
 use crate::call::{DROPPED, EXPIRES_AT, Edit, Fields, Route};
+use crate::embeddings::Embeddings;
 
 /// The attribute that marks a soft-deleted document.
 pub(super) const DELETED_AT: &str = "$deleted_at";
@@ -25,6 +26,11 @@ pub(crate) struct Contents {
     pub(super) purgeable: BTreeSet<u64>,
     pub(crate) dropped: Option<Attribute>,
     pub(super) is_widened: bool,
+    pub(crate) embeddings: Embeddings,
+    /// The attributes that may hold the vectors of an ended embedding.
+    pub(crate) plain_vectors: BTreeSet<&'static str>,
+    /// Whether a backfill may be unfinished.
+    pub(super) may_lack_vectors: bool,
 }
 
 pub(super) fn is_expired(fields: &Fields, moment: Moment) -> bool {

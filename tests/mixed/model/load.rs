@@ -39,6 +39,9 @@ impl Namespace {
     }
 
     pub(super) fn begin_load(&self, load: &Load) -> Outcomes<Self> {
+        if !self.contents.embeddings.is_empty() {
+            return vec![(400, self.clone())];
+        }
         let mut after = self.declare(load);
         let state = LoadState::Running {
             has_attribute: after.contents.dropped.is_some(),
@@ -53,6 +56,9 @@ impl Namespace {
         match before.loads.remove(&load.number) {
             None => vec![(409, before)],
             Some(LoadState::Committed) => vec![(200, self.clone())],
+            Some(_) if !self.contents.embeddings.is_empty() => {
+                vec![(409, before), (409, self.clone())]
+            }
             Some(LoadState::Running {
                 may_have_expired, ..
             }) => {

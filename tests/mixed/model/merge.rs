@@ -213,6 +213,7 @@ impl Namespace {
 
     /// The schemas that a merge may leave: it adds an attribute at least if a value arrives.
     fn with_schema_of(mut self, head: &Contents) -> Vec<Self> {
+        self.contents.plain_vectors.extend(&head.plain_vectors);
         if head.is_widened {
             self.widen();
         }
@@ -254,6 +255,11 @@ impl Model {
         moment: Moment,
     ) -> Outcomes<Self> {
         let (source, branch) = (&self.namespaces[&call.namespace], &self.namespaces[from]);
+        let sides = [&source.contents, &branch.contents];
+        let [ours, theirs] = sides.map(|side| side.embeddings.keys());
+        if !ours.eq(theirs) {
+            return self.refuse(400);
+        }
         let (results, may_refuse) = source.merged(branch, rule, moment);
         let mut outcomes = Vec::from_iter(results.into_iter().map(|merged| {
             let merged = self
@@ -266,7 +272,9 @@ impl Model {
         if may_refuse {
             outcomes.push((409, self.clone().with_unfinished(from, false)));
         }
-        if source.contents.is_widened != branch.contents.is_widened {
+        if source.contents.is_widened != branch.contents.is_widened
+            || sides.iter().any(|side| side.may_lack_vectors)
+        {
             outcomes.extend(self.refuse(400));
         }
         outcomes

@@ -3,6 +3,7 @@
 //! A call leads to a list of possible outcomes, since the documentation leaves some open, such as whether a purge has run.
 
 mod contents;
+mod embeddings;
 mod load;
 mod merge;
 mod namespace;
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) use self::contents::{Contents, Documents};
 pub(super) use self::namespace::Namespace;
 use self::undo::Selection;
-use super::call::{Action, Call, Edit, Key, Route};
+use super::call::{Action, Call, Edit, Key};
 
 /// The circumstances of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,9 +68,7 @@ impl Model {
             | Action::RotateKey(_)
             | Action::RevokeKey(_)
             | Action::SetReadOnly(_) => return vec![self.change_access(call)],
-            Action::Write { key, route, .. }
-                if *route != Route::Segment && !self.is_valid(*key) =>
-            {
+            Action::Write { key, route, .. } if !route.is_of_engine() && !self.is_valid(*key) => {
                 return self.refuse(401);
             }
             _ => self.change_data(call, moment),
@@ -199,6 +198,9 @@ impl Model {
             Action::DropAttribute => own.drop_attribute(),
             Action::SetFilterable(on) => own.contents.add_attribute().is_filterable = *on,
             Action::Widen => own.widen(),
+            Action::Embedding(target, change) => {
+                return changed(namespace.change_embedding(target, *change));
+            }
             Action::Compact => own.contents.allow_purge(),
             Action::Collect => own.doubt_loads(),
             Action::Flush | Action::Expire => {}
@@ -215,7 +217,7 @@ impl Model {
                     Some(target) => {
                         model = model.with(target, created(contents).branched_from(&own, true))
                     }
-                    None => own.restore(contents, moment),
+                    None => own.restore_snapshot(contents, moment),
                 }
             }
             Action::Backup(label) => {
@@ -270,11 +272,15 @@ impl Model {
 
 fn changes_documents(action: &Action) -> bool {
     match action {
-        Action::Write { route, .. } => *route != Route::Segment,
+        Action::Write { route, .. } => !route.is_of_engine(),
         Action::RestoreSnapshot { target, .. } | Action::RestoreBackup { target, .. } => {
             target.is_none()
         }
-        Action::DropAttribute | Action::Widen | Action::Merge { .. } | Action::Undo { .. } => true,
+        Action::DropAttribute
+        | Action::Widen
+        | Action::Embedding(..)
+        | Action::Merge { .. }
+        | Action::Undo { .. } => true,
         _ => false,
     }
 }

@@ -30,6 +30,7 @@ pub(crate) struct Namespace {
     pub(super) parent: Option<Parent>,
     pub(super) journal: Journal,
     pub(super) n_drops: u32,
+    /// The restores that may have lost the attribute that gets dropped, or brought it back.
     pub(super) n_restores: u32,
     /// Receipts by idempotency key, with the round and the key of their load.
     pub(super) receipts: BTreeMap<u64, (Receipt, u64, &'static str)>,
@@ -61,6 +62,16 @@ impl Namespace {
         for (receipt, ..) in self.receipts.values_mut() {
             *receipt = Receipt::Void;
         }
+    }
+
+    pub(super) fn restore_snapshot(&mut self, contents: &Contents, moment: Moment) {
+        let keeps_attribute = match (self.contents.dropped, contents.dropped) {
+            (None, None) => true,
+            (Some(_), Some(_)) => self.n_drops + self.n_restores == 0,
+            _ => false,
+        };
+        self.restore(contents, moment);
+        self.n_restores -= u32::from(keeps_attribute);
     }
 
     pub(super) fn doubt_receipts(&mut self) {

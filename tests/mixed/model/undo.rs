@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::contents::{Contents, DELETED_AT, Documents, is_visible};
 use super::namespace::{Namespace, Receipt};
 use super::{Moment, Outcomes};
-use crate::call::{DROPPED, Fields};
+use crate::call::{DROPPED, Fields, TEXT};
 
 /// The name of the key that merges and undoes.
 pub(super) const OPERATOR: &str = "root";
@@ -138,12 +138,17 @@ impl Namespace {
             return outcomes;
         }
         let mut after = self.clone();
+        let visible = self.contents.visible(moment);
+        let mut brings_back_text = false;
         for (id, writes) in &self.journal.writes {
             let counts = standing(writes, Some(selection));
             if counts == standing(writes, None) {
                 continue;
             }
             let version = self.journal.replay(*id, &counts);
+            let text = version.as_ref().and_then(|fields| fields.get(TEXT));
+            brings_back_text |=
+                text.is_some() && text != visible.get(id).and_then(|fields| fields.get(TEXT));
             after.contents.set_purgeable(*id, version.clone());
             after.journal.writes.entry(*id).or_default().push(Write {
                 moment,
@@ -151,6 +156,10 @@ impl Namespace {
                 version,
                 undoes: Some(selection),
             });
+        }
+        // It may be older than an embedding, and an undo calls no model.
+        if brings_back_text && !self.contents.embeddings.is_empty() {
+            outcomes.push((400, self.clone()));
         }
         after.doubt_receipts();
         for (receipt, round, key) in after.receipts.values_mut() {
