@@ -130,7 +130,6 @@ SECTIONS {
       .text._ZN11elacsym_api7tenancy9admission13check_results17h*
       .text._ZN11elacsym_api7tenancy9admission47_$LT$impl$u20$elacsym_api..tenancy..Tenancy$GT$10take_token17h*
       .text._ZN11elacsym_api7tenancy9admission47_$LT$impl$u20$elacsym_api..tenancy..Tenancy$GT$11begin_query17h*
-      .text._ZN11parking_lot7condvar7Condvar19wait_until_internal17h*
       .text._ZN120_$LT$elacsym_engine..namespace..node..memory_indexes..MemoryIndexLayer$u20$as$u20$elacsym_store..store..layer..Layer$GT$12on_get_range28_$u7b$$u7b$closure$u7d$$u7d$17h*
       .text._ZN122_$LT$tower_http..compression..predicate..And$LT$Lhs$C$Rhs$GT$$u20$as$u20$tower_http..compression..predicate..Predicate$GT$15should_compress17h*
       .text._ZN124_$LT$arc_swap..strategy..hybrid..HybridStrategy$LT$Cfg$GT$$u20$as$u20$arc_swap..strategy..sealed..InnerStrategy$LT$T$GT$$GT$4load28_$u7b$$u7b$closure$u7d$$u7d$17h*
@@ -797,7 +796,6 @@ SECTIONS {
       .text._RNvNvMs0_NtNtNtCs*_3std3sys6thread4unixNtB7_6Thread3new12thread_start
       .text._RNvXs8_NtCs*_3std2fsRNtB5_4FileNtNtB7_2io5Write5write
       .text._RNvXsa_NtCs*_3std2fsNtB5_4FileNtNtB7_2io4Read8read_buf
-      .text._ZN11parking_lot7condvar7Condvar15notify_one_slow17h*
       .text._ZN12elacsym_core6format7segment3ids7IdBlock6decode17h*
       .text._ZN12elacsym_core6format7segment6footer6Footer8id_block17h*
       .text._ZN13elacsym_store5store5cache10BlockCache11read_blocks28_$u7b$$u7b$closure$u7d$$u7d$17h*

@@ -51,6 +51,11 @@ const IMPURE_ALLOWED: &[(&str, &str, &str)] = &[
 const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
     ("object_store", &["store"], "use `store::Bucket`"),
     (
+        "parking_lot",
+        &[],
+        "use `types::lock`, which a fork leaves intact",
+    ),
+    (
         "StatusCode",
         &["http", "grpc"],
         "return an `Error` with its kind; `http` maps kinds",

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use parking_lot::Mutex;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use subtle::ConstantTimeEq;
 
@@ -17,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::fleet::records::parse_id;
 use crate::fleet::{ServerId, ServerRecord};
 use crate::types::Entropy;
+use crate::types::lock::Mutex;
 
 /// Tokens that are remembered, since a signature costs as much as a call.
 const TOKENS_MAX: usize = 4_096;

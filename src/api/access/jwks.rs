@@ -7,7 +7,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
-use parking_lot::RwLock;
 use serde_json::Value;
 use tokio::sync::Mutex as AsyncMutex;
 use url::{Host, Url};
@@ -17,6 +16,7 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::store;
 use crate::types::Clock;
+use crate::types::lock::RwLock;
 
 const BYTES_MAX: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::stream::{self, StreamExt, TryStreamExt};
-use parking_lot::{Mutex, RwLock};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::directory::Directory;
@@ -17,6 +16,7 @@ use crate::format::access::{
 };
 use crate::format::record;
 use crate::store::{Bucket, Ownership, create_once};
+use crate::types::lock::{Mutex, RwLock};
 use crate::types::{Clock, Entropy, Timestamp};
 
 /// Keys and tenants of a bucket. Every server holds them all in memory.

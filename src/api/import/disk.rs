@@ -5,11 +5,10 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, Result};
 use crate::files::too_large;
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 use crate::types::quota::exceeded;
 
 /// Bytes that a namespace may spool beyond its free storage: even a file of one row has a footer.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::Call;
@@ -20,6 +19,7 @@ use crate::error::Result;
 use crate::runtime::{CpuShare, MemoryBudget, Meter};
 use crate::tenancy::{RateStatus, check_status};
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 use crate::types::quota::Quotas;
 use crate::wire::namespace::metadata::ListRequest;
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures::{FutureExt, future};
-use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Call;
@@ -17,6 +16,7 @@ use crate::query::embed::QueryVectors;
 use crate::runtime::CpuShare;
 use crate::tenancy::QueryPermit;
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 use crate::types::policy::RowPolicy;
 use crate::types::quota::Quotas;
 

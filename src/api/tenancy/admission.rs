@@ -3,14 +3,13 @@
 use std::borrow::Borrow;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::Tenancy;
 use super::limiter::{Limiter, RateStatus};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::access::TenantStatus;
 use crate::query::request::{QueryRequest, Subquery};
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 use crate::types::quota::{Quotas, exceeded};
 
 /// Retry delay for a query above the concurrency quota, milliseconds.

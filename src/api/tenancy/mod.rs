@@ -15,8 +15,6 @@ mod usage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use self::creators::Creators;
 use self::limiter::Limiter;
 use self::servers::Servers;
@@ -28,6 +26,7 @@ use crate::error::Result;
 use crate::format::access::TenantStatus;
 use crate::runtime::Fairness;
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 use crate::types::quota::{Quotas, ServerCount};
 
 pub use self::admin::{TenantStats, Totals, existing};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use crate::engine::Engine;
 use crate::error::Result;
 use crate::format::usage::{SERVERS, server_key};
 use crate::store::Bucket;
+use crate::types::lock::Mutex;
 use crate::types::quota::ServerCount;
 use crate::types::{Entropy, NamespaceName};
 

@@ -18,12 +18,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arrow_array::{Array, ArrayRef, RecordBatch};
-use parking_lot::{Mutex, RwLock};
 
 use super::id_index::{IdIndex, IdLocation};
 use super::weight;
 use crate::error::{Error, Result};
 use crate::rows;
+use crate::types::lock::{Mutex, RwLock};
 use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limits};
 
 /// Chunks with at least this many rows are not merged: scans gain nothing from larger ones, large commits avoid a copy, and

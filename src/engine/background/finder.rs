@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::BackgroundOptions;
 use super::own_hints::OwnHints;
 use super::schedule::{Delays, Schedule, is_key_in_range};
@@ -16,6 +14,7 @@ use crate::format::path::{self, DirtyKey};
 use crate::runtime::Shutdown;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::{GetOutcome, ListEntry, StoreError};
+use crate::types::lock::Mutex;
 use crate::types::{NamespaceId, NamespaceName, limits};
 
 /// Timeout for the final hint at shutdown, milliseconds.

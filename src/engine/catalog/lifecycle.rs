@@ -6,8 +6,6 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::name::{self, NameBinding};
 use super::{Attempt, Catalog};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
@@ -17,6 +15,7 @@ use crate::lsm::{Entry, State};
 use crate::maintain;
 use crate::namespace::{Namespace, admit_creation, not_found, purge_marker_time};
 use crate::store::Ownership;
+use crate::types::lock::Mutex;
 use crate::types::quota::{Footprint, Quotas};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 

@@ -15,12 +15,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
-use parking_lot::{Mutex, RwLock};
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::error::{Code, Error, Result};
 use crate::namespace::{Namespace, NodeState};
 use crate::types::NamespaceName;
+use crate::types::lock::{Mutex, RwLock};
 
 pub use self::name::NamespacePage;
 pub use self::reap::ReapReport;

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
-use parking_lot::Mutex;
 
 use super::Engine;
 use crate::boxed;
@@ -17,6 +16,7 @@ use crate::query::request::Consistency;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::usage::{Inventory, Usage};
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 use crate::types::quota::Footprint;
 
 /// The namespaces that a census visits.

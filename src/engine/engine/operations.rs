@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, TryFutureExt};
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{Engine, expiry};
@@ -19,6 +18,7 @@ use crate::history::{CopyReport, MergeReport, UndoReport};
 use crate::maintain::CompactionReport;
 use crate::namespace::inherit_creation_guard;
 use crate::telemetry::Span;
+use crate::types::lock::Mutex;
 use crate::types::{NamespaceName, Timestamp};
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.

@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::commit::{append_plain, lost_race_error};
 use crate::error::Result;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{ApplyOutcome, Entry, State, indexing};
 use crate::namespace::{AppendAttempt, Claims, Log, Namespace, View};
+use crate::types::lock::Mutex;
 use crate::types::{WalSeq, limits};
 
 /// Assumed merge rate of the slowest worker, in bytes per millisecond (2 MiB/s).

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::handle::Namespace;
 use super::view::View;
 use crate::lsm::state::Lifecycle;
+use crate::types::lock::Mutex;
 use crate::types::{NamespaceId, NamespaceName, WalSeq, limits};
 
 /// Timestamp sentinel for "no unflushed rows".

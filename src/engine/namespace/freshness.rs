@@ -12,7 +12,6 @@ use std::thread::{self, ThreadId};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::handle::{Namespace, not_found};
@@ -25,6 +24,7 @@ use crate::runtime::defer::after_ready_tasks;
 use crate::store::StoreKind;
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
+use crate::types::lock::Mutex;
 use crate::wal::ProbeOutcome;
 
 type ProbeResult = Result<Arc<View>, Arc<Error>>;

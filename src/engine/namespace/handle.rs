@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::deletes::DeletedRows;
@@ -26,6 +25,7 @@ use crate::error::{Code, Error, ErrorKind, Fact};
 use crate::fleet::Balance;
 use crate::lsm::State;
 use crate::telemetry::Links;
+use crate::types::lock::Mutex;
 use crate::types::{NamespaceId, NamespaceName, SlotName};
 use crate::wal::Wal;
 

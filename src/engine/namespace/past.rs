@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use parking_lot::Mutex;
 
 use super::handle::Namespace;
 use super::log::Log;
@@ -16,6 +15,7 @@ use crate::lsm::state::Lifecycle;
 use crate::lsm::{Rotation, Snapshot, State};
 use crate::manifest;
 use crate::query::request::{AsOf, Point};
+use crate::types::lock::Mutex;
 use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 /// Time for which an unused state stays cached, milliseconds.

@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::handle::Namespace;
@@ -14,6 +13,7 @@ use crate::lsm::entry::Id16;
 use crate::peers::Peer;
 use crate::telemetry::Span;
 use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::lock::Mutex;
 use crate::types::{DocId, limits};
 
 /// Hashes of a request's `Idempotency-Key` and of its body.

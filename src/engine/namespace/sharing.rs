@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::handle::Namespace;
 use super::view::View;
 use crate::fleet::Loads;
@@ -13,6 +11,7 @@ use crate::lsm::settings;
 use crate::peers::Shards;
 use crate::runtime::clock::within_ms;
 use crate::segment::leaves_fit;
+use crate::types::lock::Mutex;
 
 /// The time after which an indexer is reminded of a job that is still due, milliseconds.
 const REMINDER_MS: u64 = 1_000;

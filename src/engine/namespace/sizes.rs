@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
-use parking_lot::Mutex;
 
 use super::deletes::row_count;
 use super::handle::Namespace;
@@ -20,6 +19,7 @@ use crate::lsm::{Checkpoint, Segment, SegmentId};
 use crate::rows;
 use crate::segment::{SegmentBatch, SegmentReader};
 use crate::store::cache::{Purpose, ScanShare};
+use crate::types::lock::Mutex;
 use crate::types::quota::Footprint;
 use crate::types::{AttrId, NamespaceName};
 

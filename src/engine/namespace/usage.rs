@@ -1,12 +1,11 @@
 //! Sizes and request counts of an open namespace, for metrics. Makes no store requests.
 
-use parking_lot::Mutex;
-
 use super::handle::Namespace;
 use crate::format::wal::HEADER_BYTES;
 use crate::lsm::Segment;
 use crate::lsm::state::Lifecycle;
 use crate::telemetry::metrics::usage::{Requests, Tally, Usage};
+use crate::types::lock::Mutex;
 
 /// Half-life of a request's weight in a namespace's recent activity.
 const ACTIVITY_HALF_LIFE_MS: f64 = 300_000.0;

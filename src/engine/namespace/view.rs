@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::jobs::CompactionScope;
@@ -15,6 +14,7 @@ use crate::ThreadSafe;
 use crate::filter::RowMask;
 use crate::lsm::{self, Segment, State, TailView, vector_policy};
 use crate::segment::{SegmentReader, VectorIndexReader};
+use crate::types::lock::Mutex;
 use crate::types::{NamespaceSchema, WalSeq};
 use crate::wal::Proof;
 

@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::quotas::LimitedNames;
@@ -24,6 +23,7 @@ use crate::fleet::report::ServerReport;
 use crate::fleet::{Placement, ServerId, ServerRecord, Tickets, name_key, rendezvous_weight};
 use crate::store::Bucket;
 use crate::telemetry::metrics::FleetMetrics;
+use crate::types::lock::Mutex;
 use crate::types::role::ServerRole;
 use crate::types::{Clock, NamespaceName};
 

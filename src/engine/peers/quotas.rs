@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use parking_lot::Mutex;
-
 use super::Fleet;
 use crate::fleet::name_key;
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 
 /// The time after a request for which a server keeps its share, milliseconds.
 const SHARE_MS: u64 = 20_000;

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::{Segment, SegmentId};
 use crate::namespace::{DueOnRead, Namespace, ReportDue, is_missing};
 use crate::types::limits;
+use crate::types::lock::Mutex;
 
 /// The segments whose index a read found at least partly unreadable.
 #[derive(Debug, Default)]

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::Result;
 use crate::format::path;
 use crate::format::segment::VectorClusters;
@@ -11,6 +9,7 @@ use crate::index::NumberRange;
 use crate::namespace::{DueOnRead, Namespace, ReportDue};
 use crate::segment::{DueLoad, SegmentReader, VectorIndexReader};
 use crate::types::AttrId;
+use crate::types::lock::Mutex;
 
 /// Warm-up jobs scheduled by one read.
 #[derive(Debug, Default)]

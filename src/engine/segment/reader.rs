@@ -49,7 +49,7 @@ pub(super) struct OpenSegment {
     pub(super) parquet: Arc<CachedFile>,
     pub(super) index: Arc<CachedFile>,
     /// The offsets of the id blocks whose order has been validated, which costs a hundred times a lookup.
-    pub(super) validated_id_blocks: parking_lot::Mutex<BTreeSet<u64>>,
+    pub(super) validated_id_blocks: crate::types::lock::Mutex<BTreeSet<u64>>,
 }
 
 impl SegmentReader {
@@ -422,7 +422,7 @@ impl SegmentReader {
             footer: Arc::new(footer),
             parquet: Arc::new(parquet),
             index: Arc::new(index),
-            validated_id_blocks: parking_lot::Mutex::default(),
+            validated_id_blocks: crate::types::lock::Mutex::default(),
         })
     }
 }

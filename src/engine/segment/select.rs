@@ -3,7 +3,6 @@
 use std::fmt::{self, Write};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::ids;
@@ -14,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, RowMask};
 use crate::index::{self, Pages, Selection, Sources, Work};
 use crate::store::cache::Purpose;
+use crate::types::lock::Mutex;
 
 /// Larger filters are not cached: computing the key would be too expensive.
 const CACHED_FILTER_PARTS_MAX: usize = 256;

@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::bind::{EmbeddingPlan, TargetPlan};
 use super::rehearsal::Rehearsal;
 use crate::boxed;
@@ -14,6 +12,7 @@ use crate::namespace::{GrowthPermit, Namespace, NodeState, View};
 use crate::read::Documents;
 use crate::rows::{Fields, raw};
 use crate::types::document::{RawValue, WriteBatch};
+use crate::types::lock::Mutex;
 use crate::types::{DocId, NamespaceName, NamespaceSchema, Value};
 
 /// Vectors by the model's fingerprint, the dimensions, and then the text.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
@@ -15,6 +14,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::config::TlsSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
+use crate::types::lock::Mutex;
 
 /// Interval between reads of the files, milliseconds. Contents are compared, since mounted secrets change by a symbolic link.
 const RELOAD_MS: u64 = 1_000;

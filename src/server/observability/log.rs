@@ -139,9 +139,8 @@ mod tests {
     use std::io::Write;
     use std::sync::Arc;
 
-    use parking_lot::Mutex;
-
     use super::*;
+    use crate::types::lock::Mutex;
 
     #[derive(Clone, Default)]
     struct Lines(Arc<Mutex<Vec<u8>>>);

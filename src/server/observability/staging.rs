@@ -13,11 +13,11 @@ use opentelemetry::{Context, Key, KeyValue, Value};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{Span, SpanData, SpanProcessor};
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use crate::runtime::clock::within_ms;
+use crate::types::lock::Mutex;
 
 /// A span processor that stages ended spans for the next one.
 #[derive(Debug)]

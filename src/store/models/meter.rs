@@ -2,11 +2,11 @@
 
 use std::fmt::Debug;
 
-use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::error::{ErrorKind, Result};
 use crate::types::embedding::EmbeddingUsage;
+use crate::types::lock::Mutex;
 
 /// The tokens that a tenant may still use.
 pub trait TokenQuota: Debug + Send + Sync {

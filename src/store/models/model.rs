@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
@@ -28,6 +27,7 @@ use crate::store::retry::RetryPolicy;
 use crate::telemetry::Span;
 use crate::telemetry::metrics::ModelMetrics;
 use crate::types::embedding::ModelIdentity;
+use crate::types::lock::Mutex;
 use crate::types::{Clock, Entropy};
 
 /// Calls that may wait for their turn.

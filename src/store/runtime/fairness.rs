@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+
+use crate::types::lock::Mutex;
 
 /// Interval between reviews of all tenants, milliseconds.
 const REVIEW_INTERVAL_MS: u64 = 100;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::clock::within_ms;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::types::lock::Mutex;
 
 /// Bytes per semaphore unit. Counts are 32-bit, so one-byte units would cap a budget at 4 GiB.
 const UNIT_BYTES: u64 = 4 << 10;

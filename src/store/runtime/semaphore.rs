@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::clock::within_ms;
+use crate::types::lock::Mutex;
 
 /// Limits on permits and waiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,10 +5,10 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::object::ObjectBucket;
 use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind, key};
+use crate::types::lock::Mutex;
 
 /// An in-memory bucket in which files and directories keep the case of their first use.
 #[derive(Debug)]

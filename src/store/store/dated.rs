@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind};
 use crate::types::Timestamp;
+use crate::types::lock::Mutex;
 
 /// A bucket that dates every response.
 #[derive(Debug)]

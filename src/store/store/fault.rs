@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use crate::types::lock::Mutex;
 
 /// Maximum delayed creates, which bounds memory in long runs.
 const LATE_CREATES_MAX: usize = 1_024;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::{Either, select};
-use parking_lot::Mutex;
 
 use super::{Bucket, GetOutcome, Layer, StoreError};
 use crate::runtime::clock::within_ms;
 use crate::types::Clock;
+use crate::types::lock::Mutex;
 
 /// Latency samples per window.
 const WINDOW_SAMPLES: usize = 128;

@@ -21,12 +21,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind, key};
 use crate::error::{Error, Result};
 use crate::runtime::FailPoint;
 use crate::runtime::failpoint::{self, Arrival};
+use crate::types::lock::Mutex;
 use crate::types::{Timestamp, limits};
 
 mod mounts;

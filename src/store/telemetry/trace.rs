@@ -19,9 +19,9 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_http::{HeaderExtractor, HeaderInjector};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Config, SdkTracer, SdkTracerProvider, TracerProviderBuilder};
-use parking_lot::Mutex;
 
 use super::sampler::HeadSampler;
+use crate::types::lock::Mutex;
 
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
-use parking_lot::Mutex;
 
 pub(crate) use self::quota::BackupQuota;
 use super::source::{
@@ -24,6 +23,7 @@ use crate::lsm::Checkpoint;
 use crate::lsm::entry::Id16;
 use crate::namespace::{Namespace, NodeState, is_missing};
 use crate::store::{Bucket, Ownership, create_once, read_decoded};
+use crate::types::lock::Mutex;
 use crate::types::{NamespaceName, ObjectRef};
 
 /// Records or manifests read at once.

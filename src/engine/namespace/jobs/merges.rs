@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
-
 use super::backoff::BackgroundJob;
 use super::claims::Claims;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Policy, SegmentId, State, pick};
 use crate::namespace::handle::Namespace;
 use crate::namespace::view::View;
+use crate::types::lock::Mutex;
 
 /// Time for which a merge counts as recent, in milliseconds.
 const RECENT_MERGE_AGE_MS: u64 = 60 * 1_000;

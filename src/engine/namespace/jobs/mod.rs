@@ -8,11 +8,11 @@ mod suspects;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 
 use self::backoff::Backoff;
 use self::suspects::Suspects;
+use crate::types::lock::Mutex;
 
 pub(crate) use self::backoff::BackgroundJob;
 pub(crate) use self::claims::{CLAIM_TIMEOUT_MS_MAX, Claims};

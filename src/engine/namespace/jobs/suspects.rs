@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::lsm::{Segment, SegmentId, State};
+use crate::types::lock::Mutex;
 
 /// Index files of live segments that failed a read.
 #[derive(Debug, Default)]

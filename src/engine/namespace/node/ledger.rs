@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
 
 use crate::format::path;
 use crate::format::usage::Usage;
@@ -15,6 +14,7 @@ use crate::models::ModelMeter;
 use crate::store::count::{RequestCounter, StoreCounts};
 use crate::store::{Bucket, CreateOutcome, GetOutcome, Layer, ListEntry, StoreError};
 use crate::types::document::WriteOutcome;
+use crate::types::lock::{Mutex, RwLock};
 use crate::types::{NamespaceId, NamespaceName};
 
 /// The usage of one namespace since the ledger was last taken.

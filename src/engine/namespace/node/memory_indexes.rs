@@ -10,7 +10,6 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::NodeState;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
@@ -19,6 +18,7 @@ use crate::format::segment::{self as codec, RebuiltIndex, SharedClusters};
 use crate::lsm::{Segment, State};
 use crate::segment::missing;
 use crate::store::{Bucket, GetOutcome, Layer, ObjectData, StoreError};
+use crate::types::lock::Mutex;
 use crate::types::{NamespaceSchema, ObjectRef};
 
 /// The end of the key of a file in memory. No stored key has it.

@@ -7,7 +7,6 @@ use std::collections::btree_map::Entry;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::NodeState;
 use crate::error::{Error, ErrorKind};
@@ -16,6 +15,7 @@ use crate::format::record::{self, Marker};
 use crate::lsm::entry::Id16;
 use crate::store::CreateOutcome;
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 
 /// Maximum corrupt objects tracked per server. Further ones are not marked.
 const TRACKED_OBJECTS_MAX: usize = 1_024;

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
-
 use super::tokens::{TokenBuckets, TokenShare};
 use crate::error::Result;
 use crate::lsm::{Checkpoint, Segment};
 use crate::models::TokenQuota;
+use crate::types::lock::{Mutex, RwLock};
 use crate::types::quota::{Footprint, Quotas, ServerCount, dimensions, exceeded};
 use crate::types::{Clock, NamespaceName, NamespaceSchema, limits};
 

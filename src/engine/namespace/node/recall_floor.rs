@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use crate::types::AttrId;
+use crate::types::lock::Mutex;
 
 /// Minimum acceptable recall per segment.
 const RECALL_MIN: f64 = 0.95;

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::error::{Fact, Result};
 use crate::models::{TokenEstimate, TokenQuota};
+use crate::types::lock::Mutex;
 use crate::types::quota::{TOKEN_QUOTA, exceeded};
 use crate::types::{Clock, NamespaceName};
 

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::Mutex;
-
 use super::NodeState;
 use super::warm_plan::WarmupPlan;
 use crate::error::Result;
 use crate::namespace::view::View;
 use crate::peers::{Member, Shards};
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 
 /// Time for which a finished warm-up is remembered, in milliseconds. The data may be evicted later.
 const FINISHED_PASS_TTL_MS: u64 = 60_000;

@@ -1,11 +1,10 @@
 //! Write health of the store: the outcome of the latest write, rechecked by a probe after a failure.
 
-use parking_lot::Mutex;
-
 use super::NodeState;
 use crate::error::{ErrorKind, Result};
 use crate::format::path;
 use crate::store::probe;
+use crate::types::lock::Mutex;
 
 /// Maximum probe size in bytes. Size matters: a nearly full store may still accept small writes.
 const PROBE_BYTES_MAX: usize = 8 << 20;

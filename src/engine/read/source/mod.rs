@@ -11,8 +11,6 @@ mod texts;
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use self::part::add_work;
 use super::index_fallback::UnreadableIndexes;
 use super::warmup::WarmupQueue;
@@ -26,6 +24,7 @@ use crate::runtime::ComputePool;
 use crate::segment::{SegmentReader, VectorIndexReader};
 use crate::store::cache::{BlockCache, Purpose, ScanShare};
 use crate::types::NamespaceSchema;
+use crate::types::lock::Mutex;
 use crate::types::system::Cutoffs;
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::texts::Texts;
 use crate::ThreadSafe;
 use crate::error::Result;
@@ -18,6 +16,7 @@ use crate::segment::SegmentReader;
 use crate::store::cache::{Purpose, ScanShare};
 use crate::telemetry::Span;
 use crate::types::AttrId;
+use crate::types::lock::Mutex;
 use crate::vector::ivf::SearchWork;
 
 /// A segment of a source.

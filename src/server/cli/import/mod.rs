@@ -22,7 +22,6 @@ mod writer;
 use backon::BackoffBuilder;
 use elacsym_api::import::{Findings, ImportOptions, Survey};
 use elacsym_api::wire::parameters::Parameters;
-use parking_lot::Mutex;
 use serde_json::Value;
 
 pub(super) use self::arguments::{ImportArgs, NESTING_KEY, OPTIONAL_VECTORS_KEY};
@@ -35,6 +34,7 @@ use self::transfer::{BACKOFF, Failure, Transfer};
 use super::client::{Client, NamespaceCall, import_path, with_client};
 use crate::error::{Code, ErrorKind, Result};
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 
 /// The counts of a response that add up to the rows of its file.
 const ROW_COUNTS: [&str; 4] = [

@@ -8,7 +8,6 @@ use elacsym_api::wire::byte_stream::ByteStream;
 use elacsym_api::wire::parameters::Parameters;
 use futures::{StreamExt, TryStreamExt};
 use indicatif::{ProgressBar, ProgressStyle};
-use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::attempt::Attempt;
@@ -17,6 +16,7 @@ use super::location::Content;
 use crate::cli::client::{Client, ImportCall, sleep};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 
 /// Waits 0.5, 1, 2 and 4 seconds.
 pub(super) const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use elacsym_api::import::{ImportOptions, Upload};
 use elacsym_api::wire::parameters::Parameters;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use parking_lot::Mutex;
 use prost::Message;
 
 use super::lines::json_lines;
@@ -19,6 +18,7 @@ use crate::grpc::proto::v1 as proto;
 use crate::http::idempotency_text;
 use crate::runtime::Meter;
 use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
 
 /// Memory for each byte of the options, whose texts may be parsed as JSON.
 const OPTIONS_EXPANSION: u64 = 64;

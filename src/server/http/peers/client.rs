@@ -14,7 +14,6 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::runtime::{self, Handle};
@@ -28,6 +27,7 @@ use crate::http::connection::Transport as Stream;
 use crate::http::tls::Tls;
 use crate::telemetry::Span;
 use crate::types::Clock;
+use crate::types::lock::Mutex;
 
 /// The time for which an unused connection is kept, milliseconds.
 const IDLE_MS: u64 = 10_000;

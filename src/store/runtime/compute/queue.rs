@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::future;
-use parking_lot::{Condvar, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::{Error, Result};
 use crate::runtime::fairness::CpuShare;
+use crate::types::lock::{Condvar, Mutex};
 
 /// The kind of a thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,10 +137,10 @@ impl JobQueue {
                 return None;
             }
             if worker == Worker::Spare {
-                self.spare_needed.wait(&mut state);
+                state = self.spare_needed.wait(state);
             } else {
                 state.n_idle_threads += 1;
-                self.job_available.wait(&mut state);
+                state = self.job_available.wait(state);
                 state.n_idle_threads -= 1;
             }
         }

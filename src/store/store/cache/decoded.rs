@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use crate::types::lock::Mutex;
 
 /// Decoded values, keyed by object path. A path's content never changes.
 pub struct ValueCache {

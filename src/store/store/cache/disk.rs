@@ -8,13 +8,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
-use parking_lot::Mutex;
 
 use super::{Part, PartKey};
 use crate::boxed;
 use crate::runtime::clock::within_ms;
 use crate::store::count;
 use crate::telemetry::metrics::{CacheMetrics, DiskRead};
+use crate::types::lock::Mutex;
 
 /// Read timeout, milliseconds: the store would have responded by then.
 const READ_TIMEOUT_MS: u64 = 100;

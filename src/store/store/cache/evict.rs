@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use parking_lot::Mutex;
-
 use super::BlockCache;
 use crate::types::ObjectRef;
+use crate::types::lock::Mutex;
 
 /// Maximum rekeyed files. On overflow the table is cleared; old parts become reachable again but are still correct.
 const FILES_MAX: usize = 100_000;

@@ -13,12 +13,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared, try_join_all};
-use parking_lot::Mutex;
 
 use super::coalesce::{RequestLimits, coalesce};
 use super::{Admission, CachedFile, Inner, PartKey, fetch};
 use crate::error::Error;
 use crate::store::count::RequestCounter;
+use crate::types::lock::Mutex;
 
 /// The verified blocks of a flight, or its error.
 pub(super) type FlightResult = Result<Arc<[(u32, Bytes)]>, Arc<Error>>;

@@ -4,9 +4,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use foyer_memory::{Cache, CacheBuilder, S3FifoConfig};
-use parking_lot::Mutex;
 
 use super::PartKey;
+use crate::types::lock::Mutex;
 
 /// Per-block overhead: the record, the index entry and the allocation.
 const ENTRY_OVERHEAD_BYTES: usize = 256;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::super::{Admission, CacheFolder, CacheLimits, Disk, PartKey, StoredPart};
 use super::{BLOCK, BYTES, Setup};
 use crate::error::ErrorKind;
 use crate::store::count::RequestCounter;
+use crate::types::lock::Mutex;
 
 /// The fault applied to every read, or for `Full` to every put.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
