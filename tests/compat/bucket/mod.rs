@@ -8,6 +8,7 @@ mod embedded;
 mod history;
 mod indexed;
 mod loaded;
+mod noted;
 mod story;
 mod world;
 
@@ -24,7 +25,9 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 10] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10"];
+const VERSIONS: [&str; 11] = [
+    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11",
+];
 
 /// The stores from `first` on.
 fn versions_from(first: &str) -> impl Iterator<Item = &'static str> {
@@ -67,7 +70,9 @@ impl Golden {
         let bucket = Folder::of(&Objects::new());
         bucket.name_it().await;
         let server = Server::with(&bucket, 7, |options| {
-            (options.format_level, options.models) = (level, vec![embedded::model()])
+            options.format_level = level;
+            options.models = vec![embedded::model()];
+            options.model_endpoint = Some(noted::endpoint());
         })
         .await;
         for step in steps {
@@ -77,6 +82,10 @@ impl Golden {
         if level >= load::LEVEL {
             loaded::write(&server).await;
             questions.extend(loaded::questions());
+        }
+        if level >= NamespaceSchema::STOPWORDS_LEVEL {
+            noted::tell(&server).await;
+            questions.extend(noted::questions());
         }
         server.finish().await;
         let objects = bucket.objects();
@@ -400,6 +409,23 @@ fn golden_bucket_shows_its_load_as_an_upsert() {
             let server = Server::on(&bucket, 100).await;
             let (_, answer) = server.send(&story::everything(loaded::NAME)).await;
             assert_eq!(answer["rows"], loaded::rows(), "{version}");
+            server.finish().await;
+        });
+    }
+}
+
+#[test]
+fn golden_bucket_is_merged_by_its_notes_of_a_restore_and_an_ended_embedding() {
+    for version in versions_from("v11") {
+        let bucket = Folder::of(&Golden::read(version).objects);
+        block(async {
+            let server = Server::on(&bucket, 110).await;
+            for step in noted::merge_steps() {
+                let (status, answer) = server.send(&step).await;
+                assert_eq!(status, 200, "{version}: {step:?}: {answer}");
+            }
+            let (_, answer) = server.send(&story::everything(noted::NAME)).await;
+            assert_eq!(answer["rows"], noted::merged_rows(), "{version}");
             server.finish().await;
         });
     }
