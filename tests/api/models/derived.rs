@@ -296,9 +296,10 @@ async fn fsck_finds_and_replaces_the_vector_of_another_text() {
         .await;
     assert_eq!(check(&rig, false, false).await, []);
     rig.post("flush").await;
-    let different = (VectorFault::Different, vec![DocId::Uint(2)]);
-    assert_eq!(check(&rig, true, false).await, [different.clone()]);
-    assert_eq!(check(&rig, true, true).await, [different]);
+    let expected = [(VectorFault::Different, vec![DocId::Uint(2)])];
+    for repairs in [false, true] {
+        assert_eq!(check(&rig, true, repairs).await, expected);
+    }
     rig.restart().await;
     assert_eq!(check(&rig, true, false).await, []);
     assert_eq!(embedded_texts(&rig, "t").await, ["one", "two", " "]);

@@ -48,7 +48,7 @@ impl Draw<'_> {
         self.disturb();
     }
 
-    /// One key changes a text, and the other has only one of its vectors made again.
+    /// A key changes a text, and the other has only one of its vectors made again.
     pub(super) fn renewal(&mut self) {
         let embeddings = &self.model.namespaces[&self.name].contents.embeddings;
         if embeddings.len() < 2 {

@@ -1,4 +1,4 @@
-//! One server's work on one backfill, in turns.
+//! A server's work on one backfill, in turns.
 
 use std::sync::Arc;
 

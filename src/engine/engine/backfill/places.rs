@@ -9,7 +9,7 @@ use crate::types::NamespaceName;
 
 /// Backfills that work at a time.
 const PLACES: usize = 16;
-/// Those among them whose last call has failed. A failing call is slow, so they must not have all.
+/// Backfills among them whose last call has failed. A failing call is slow, so they must not have all.
 const FAILING_PLACES: usize = PLACES / 2;
 /// The time after which a job queues again, milliseconds.
 const QUEUE_MS: u64 = 3_600_000;

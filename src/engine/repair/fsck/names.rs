@@ -118,7 +118,7 @@ impl Checker<'_> {
                     .retain(|(id, _)| *id != namespace);
                 name_scan.live_incarnation = Some((namespace, key.to_owned()));
             }
-            Some(Ok(NameRecord::Dropped { namespace })) if record_number % 2 == 0 => {
+            Some(Ok(NameRecord::Dropped { namespace })) if record_number.is_multiple_of(2) => {
                 name_scan
                     .dropped_incarnations
                     .push((namespace, record_number));

@@ -8,6 +8,9 @@ use crate::ivf::tests::topics::{LARGEST, OTHERS, Rows, TENANT, TopicFilter, Topi
 use crate::leaves::JointSearch;
 use crate::types::DistanceMetric::{self, Cosine, DotProduct, EuclideanSquared};
 
+/// Rows or leaves, each after the number of its index.
+type NumbersInParts = Vec<(usize, u32)>;
+
 struct Indexes {
     parts: Vec<Rows>,
     indexes: Vec<TestIndex>,
@@ -37,7 +40,7 @@ impl Indexes {
         selectivities: &[f32],
         n_ahead: usize,
         is_match: impl Fn(usize, usize) -> bool,
-    ) -> (Vec<(usize, u32)>, Vec<(usize, u32)>) {
+    ) -> (NumbersInParts, NumbersInParts) {
         let directories = self
             .indexes
             .iter()
