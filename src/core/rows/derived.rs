@@ -19,7 +19,7 @@ pub struct DerivedVectors(BTreeMap<Arc<str>, Origin>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Origin {
-    /// The text attribute.
+    /// The text attribute; empty, as no attribute is named, once it was dropped.
     source: String,
     /// Whether the embedding has ended, so that a text may lack the vector.
     has_ended: bool,
@@ -55,6 +55,17 @@ impl DerivedVectors {
     pub fn with_earlier(self, schema: &NamespaceSchema) -> Self {
         let embeddings = schema.embeddings();
         self.with_ended(embeddings.map(|(target, embedding)| (target, &*embedding.source)))
+    }
+
+    /// Lets the vectors of ended embeddings follow no text if `is_dropped` holds for its attribute.
+    #[must_use]
+    pub fn without_texts(mut self, is_dropped: impl Fn(&str) -> bool) -> Self {
+        for origin in self.0.values_mut() {
+            if origin.has_ended && is_dropped(&origin.source) {
+                origin.source.clear();
+            }
+        }
+        self
     }
 
     /// Whether there are none.

@@ -46,6 +46,11 @@ impl Lineage {
         self.seq
     }
 
+    /// Whether either side has dropped an attribute of this name.
+    pub fn is_dropped(&self, name: &str) -> bool {
+        self.dropped_by_source.contains(name) || self.dropped_by_branch.contains(name)
+    }
+
     /// Parses a record. Errors: `Corrupted`.
     pub fn parse(text: &str) -> Result<Self> {
         serde_json::from_str(text).map_err(|error| {

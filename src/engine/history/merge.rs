@@ -18,7 +18,7 @@ use super::{
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
-use crate::read::Documents;
+use crate::read::{self, Documents};
 use crate::rows::derived::DerivedVectors;
 use crate::rows::fields::fields_bytes;
 use crate::rows::lineage::Lineage;
@@ -232,12 +232,14 @@ impl<'a> MergePass<'a> {
     async fn run(&mut self) -> Result<Lineage> {
         let mut changes = Changes::new(self.branch, &self.states).await?;
         let schema = Arc::clone(&self.states[self.states.len() - 1].schema);
+        // The source's versions are read too.
+        let typical_bytes = read::document_bytes(&self.source.view()) as usize;
         let (mut pending_changes, mut bytes) = (Vec::new(), 0);
         while let Some(change_batch) = changes.next().await? {
             check_running(&self.source.shared)?;
             for change in self.without_backfills(change_batch).await? {
                 let largest_bytes = change.versions.iter().flatten().map(fields_bytes).max();
-                bytes += commit_cost_bytes(&schema, largest_bytes.unwrap_or(0))
+                bytes += commit_cost_bytes(&schema, largest_bytes.unwrap_or(0).max(typical_bytes))
                     * (self.states.len() - 1);
                 pending_changes.push(change);
             }
@@ -273,11 +275,13 @@ impl<'a> MergePass<'a> {
     fn with_planner<T>(&self, view: &View, decide: impl FnOnce(&Planner<'_>) -> T) -> T {
         let branch = self.branch_schemas();
         let lost = view.state.attributes_lost_after(self.lineage.seq());
+        let lineage = self.lineage.with_drops(&branch, &view.schema, &lost);
+        let derived = self.derived_vectors(view);
         decide(&Planner {
             branch: &branch,
             ours: &view.schema,
-            lineage: &self.lineage.with_drops(&branch, &view.schema, &lost),
-            derived: &self.derived_vectors(view),
+            lineage: &lineage,
+            derived: &derived.without_texts(|source| lineage.is_dropped(source)),
             on_conflict: self.request.on_conflict,
             base_time: self.bases.base.created_at,
             now: self.source.shared.clock.now(),

@@ -95,6 +95,36 @@ async fn embedding_that_only_one_side_had_changes_no_document_of_a_merge() {
 }
 
 #[tokio::test]
+async fn vector_of_an_ended_embedding_is_merged_after_its_text_was_dropped() {
+    for dropping in [&["t"][..], &["b"], &["t", "b"]] {
+        let (rig, _provider) = diverged().await;
+        for namespace in ["t", "b"] {
+            embed(&rig, namespace, "embed_text", MODEL).await;
+        }
+        let own = json!([{"id": 4, "embed_text": vector_of("own")}]);
+        rig.write_to("b", json!({"patch_rows": own})).await;
+        rig.write(json!({"patch_rows": [{"id": 4, "p": 7}]})).await;
+        for namespace in ["t", "b"] {
+            rig.write_to(namespace, json!({"schema": schema(Value::Null)}))
+                .await;
+        }
+        for namespace in dropping {
+            rig.write_to(namespace, json!({"schema": {"text": {"drop": true}}}))
+                .await;
+        }
+        assert_includes(&merge(&rig, "theirs").await, json!({"conflict_ids": [4]}));
+        assert_eq!(prices(&rig).await, json!([[1, 2], [2, 3], [4, 1]]));
+        let documents = rig.documents("t").await;
+        let vectors = [0, 1, 2].map(|row| numbers(&documents[row]["embed_text"]));
+        assert_eq!(
+            vectors,
+            ["t1", "t2", "own"].map(|text| Some(vector_of(text))),
+            "{dropping:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn branch_from_the_middle_of_a_backfill_overwrites_nothing_though_its_numbers_differ() {
     let (rig, provider) = start().await;
     rig.write(json!({"upsert_rows": rows(&["one", "two", "three"])}))
