@@ -169,15 +169,27 @@ fn moved_or_copied_folder_keeps_its_sources() {
         ],
         "a c r",
     );
-    check(
-        &[
-            "p: notes",
-            "copy: p/notes/a.md q/notes/a.md",
-            "copy: p/notes/b.md q/notes/b.md",
-            "q: notes --prune => 2 unchanged, 1 removed",
-        ],
-        "a b",
-    );
+    let copies = [
+        "p: notes",
+        "copy: p/notes/a.md q/notes/a.md",
+        "copy: p/notes/b.md q/notes/b.md",
+    ];
+    for (steps, texts) in [
+        (&["q: notes --prune => still in the folder"][..], "a b c"),
+        (
+            &["q: notes --prune --moved => 2 unchanged, 1 removed"],
+            "a b",
+        ),
+        (
+            &[
+                "remove: p/notes/_posts/c.md",
+                "q: notes --prune => 1 removed",
+            ],
+            "a b",
+        ),
+    ] {
+        check(&[&copies, steps].concat(), texts);
+    }
 }
 
 #[test]

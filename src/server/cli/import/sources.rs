@@ -33,6 +33,8 @@ pub(super) struct Sources {
     pub(super) missing: Vec<String>,
     /// The files that are not here, but may be in the folder that they were imported from.
     pub(super) doubtful: Vec<String>,
+    /// The files that a copy of their folder lacks, while they are still in the original.
+    pub(super) elsewhere: Vec<String>,
     /// Further sources of the imported files.
     pub(super) duplicates: Vec<String>,
 }
@@ -131,6 +133,13 @@ impl<'a> Matcher<'a> {
                 ),
                 Some(_) => sources.duplicates.push((*source).to_owned()),
                 None if is_gone(&path) && self.is_covered(&path) => {
+                    let root = stored_files[*source].root.as_deref();
+                    let is_in_root =
+                        root.is_some_and(|root| !is_gone(&from_text(root).join(from_text(source))));
+                    if is_in_root && !self.is_moved {
+                        sources.elsewhere.push((*source).to_owned());
+                        continue;
+                    }
                     sources.missing.push((*source).to_owned())
                 }
                 None => continue,

@@ -178,6 +178,12 @@ fn print_kept_files(sources: &Sources, files: &TextFiles, args: &ImportArgs) {
             "  --prune found nothing to look through: name a folder, or put the pattern in quotes"
         );
     }
+    if args.prune && !sources.elsewhere.is_empty() {
+        eprintln!(
+            "  --prune kept files that are not here, but still in the folder that they were imported from: {}",
+            enumerate(sources.elsewhere.iter())
+        );
+    }
     if args.prune && !sources.doubtful.is_empty() {
         eprintln!(
             "  --prune kept files that seem to have been imported in another folder; if they are gone from this one, add --moved: {}",
