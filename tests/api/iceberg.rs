@@ -25,6 +25,26 @@ fn dated_rig(change: impl FnOnce(&mut EngineOptions)) -> (Rig, Arc<DatedBucket>)
     (Rig::on(Arc::clone(&bucket) as _, change), bucket)
 }
 
+#[tokio::test]
+async fn tags_times_attributes_are_charged_to_the_memory_budget() {
+    let (rig, _bucket) = dated_rig(|options| options.growth_bytes = 2 << 20);
+    let mut row = Value::from_iter((0..100).map(|number| (format!("a{number}"), number)));
+    row["id"] = json!(1);
+    rig.write(json!({"upsert_rows": [row]})).await;
+    for number in 0..5 {
+        if number == 2 {
+            rig.get(TABLE).await;
+        }
+        rig.ok("POST", "snapshots", json!({"name": format!("s{number}")}))
+            .await;
+    }
+    let (status, answer) = rig.call("GET", TABLE, Value::Null).await;
+    assert!(
+        status == 503 && answer.to_string().contains("one for each snapshot"),
+        "{answer}"
+    );
+}
+
 /// The summary of the snapshot that a branch or tag names.
 fn summary<'a>(table: &'a Value, name: &str) -> &'a Value {
     let metadata = &table["metadata"];

@@ -12,6 +12,7 @@ mod capped;
 mod files;
 #[cfg(target_os = "linux")]
 mod grpc;
+mod histories;
 mod pieces;
 mod shares;
 

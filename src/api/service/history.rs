@@ -204,6 +204,7 @@ impl Tenant {
             let max_results = self.quotas().max_results_per_query.unwrap_or(u64::MAX);
             let limit = limit.unwrap_or(max_results.clamp(1, DEFAULT_VERSIONS) as usize);
             check_result_count(max_results, limit)?;
+            let _permit = self.count_query()?;
             self.engine()
                 .versions(self.name(), &id, start_point.as_ref(), limit)
                 .await

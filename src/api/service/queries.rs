@@ -92,7 +92,10 @@ impl Tenant {
                 let meter = Meter::new(budget, 0, EXPORT_QUERY_BYTES_MAX);
                 export::page_query(cursor, self.quotas().max_results_per_query, &meter)?
             };
-            Export::new(&self.query(&mut body.request).await?, body.format)
+            let response = self.query(&mut body.request).await?;
+            let (result_bytes, format) = (response.memory_bytes(), body.format);
+            let to_columns = move || Export::new(&response, format);
+            self.caller().encode_result(result_bytes, to_columns).await
         })
     }
 
@@ -137,7 +140,7 @@ impl Tenant {
     }
 
     /// Counts the query as running, if a quota asks for that.
-    fn count_query(&self) -> Result<Option<QueryPermit>> {
+    pub(super) fn count_query(&self) -> Result<Option<QueryPermit>> {
         let tenancy = self.caller().service().tenancy();
         let permit = tenancy.begin_query(self.name(), &self.quotas())?;
         self.terms().lock().is_query_counted = permit.is_some();

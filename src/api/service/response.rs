@@ -1,8 +1,9 @@
-//! The JSON of a query's response, within the memory budget.
+//! The text of a query's response, within the memory budget.
 
 use bytes::Bytes;
 
 use super::action::Action;
+use super::caller::Caller;
 use super::payload::ChargedResponse;
 use super::tenant::Tenant;
 use crate::error::{Error, Result};
@@ -14,6 +15,32 @@ use crate::wire::query::reply::{QueryReply, encode_query};
 
 /// Largest result, in memory, that is encoded on the event loop and charged afterwards.
 const INLINE_RESULT_BYTES_MAX: u64 = 512 << 10;
+/// The most that a text is larger than its result: an escape takes six bytes, and a JSON value eight times a float.
+const TEXT_FACTOR: u64 = 8;
+
+impl Caller {
+    /// Runs an encoder of a result of `result_bytes`: for a large one on the compute pool, with memory reserved for its text.
+    ///
+    /// Errors: those of `encode`; `Unavailable` from the budget. Cancel safe.
+    pub async fn encode_result<T: Send + 'static>(
+        &self,
+        result_bytes: u64,
+        encode: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        if result_bytes <= INLINE_RESULT_BYTES_MAX {
+            return encode();
+        }
+        let memory = self
+            .budget()
+            .reserve_clamped(TEXT_FACTOR * result_bytes)
+            .await?;
+        let work = move || {
+            let _memory = memory;
+            encode()
+        };
+        self.service().parts().compute.run(work).await?
+    }
+}
 
 impl Tenant {
     /// Encodes the response to a query as JSON, which is charged to the memory budget until it is sent.

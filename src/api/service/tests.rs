@@ -351,7 +351,7 @@ fn access_matrix_covers_every_service_operation() {
         }
     }
     // These reach no data, or only lead to the others.
-    let exempt_methods = "admit author caller charge_response check_any_namespace encode_response name operator owner parse payload rate receive renew service share_operation";
+    let exempt_methods = "admit author caller charge_response check_any_namespace encode_response encode_result name operator owner parse payload rate receive renew service share_operation";
     let cases = cases();
     let covered_operations = cases
         .iter()

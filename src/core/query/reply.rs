@@ -306,7 +306,15 @@ impl QueryResponse {
                 };
                 groups.iter().map(bytes).sum()
             }
-            SubqueryResult::Totals(_) | SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => 0,
+            SubqueryResult::Recall(report) => {
+                let nearest = report
+                    .truth
+                    .iter()
+                    .flatten()
+                    .flat_map(|truth| &truth.nearest);
+                nearest.map(Row::memory_bytes).sum()
+            }
+            SubqueryResult::Totals(_) | SubqueryResult::Plan(_) => 0,
         });
         let reports = self.reports.iter().map(|report| {
             let facets = report.facets.iter().flat_map(|counts| &counts.facets);

@@ -23,6 +23,8 @@ use crate::types::{NamespaceName, Timestamp};
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
 const TRACKED_OPERATIONS_MAX: usize = 256;
+/// Operations that one namespace may have running on a node.
+const NAMESPACE_OPERATIONS_MAX: usize = 32;
 
 /// The outcome and end time of an operation.
 #[derive(Debug)]
@@ -96,6 +98,19 @@ impl Operations {
         is_compaction: bool,
     ) -> Result<(Arc<Operation>, OutcomeSender)> {
         let mut operations = self.0.lock();
+        let own = operations
+            .iter()
+            .filter(|operation| operation.namespace == *namespace);
+        if own
+            .filter(|operation| operation.has_ended().is_none())
+            .count()
+            >= NAMESPACE_OPERATIONS_MAX
+        {
+            let message = format!(
+                "namespace `{namespace}` already has {NAMESPACE_OPERATIONS_MAX} operations running on this node"
+            );
+            return Err(Error::unavailable(message).with_retry_after_ms(5_000));
+        }
         if operations.len() >= TRACKED_OPERATIONS_MAX {
             let mut ended = operations.iter();
             let Some(oldest_ended_index) =
@@ -259,8 +274,27 @@ mod tests {
     }
 
     #[test]
+    fn one_namespace_leaves_places_to_the_others() {
+        let operations = Operations::default();
+        let running =
+            (0..NAMESPACE_OPERATIONS_MAX as u128).map(|id| begin(&operations, id).expect("room"));
+        let mut running = Vec::from_iter(running);
+        assert!(begin(&operations, 998).is_err());
+        assert!(
+            operations
+                .begin(&name("films"), 999, Timestamp(5), true)
+                .is_ok()
+        );
+        running.pop();
+        assert!(begin(&operations, 998).is_ok());
+    }
+
+    #[test]
     fn oldest_finished_operation_is_evicted_but_never_a_running_one() {
         let operations = Operations::default();
+        let own_name = |id: u128| name(&format!("books-{id}"));
+        let begin =
+            |operations: &Operations, id| operations.begin(&own_name(id), id, Timestamp(5), true);
         let mut running: Vec<_> = (0..TRACKED_OPERATIONS_MAX as u128)
             .map(|id| begin(&operations, id).expect("room"))
             .collect();
@@ -268,7 +302,7 @@ mod tests {
         assert_eq!(refused.code(), Code::Unavailable);
         drop(running.split_off(10));
         let (_kept, _sender) = begin(&operations, 999).expect("room again");
-        let knows = |id: u128| operations.find(&name("books"), &format!("{id:032x}"));
+        let knows = |id: u128| operations.find(&own_name(id), &format!("{id:032x}"));
         assert!(knows(9).is_some() && knows(10).is_none() && knows(11).is_some());
         assert!(knows(999).is_some());
     }

@@ -19,7 +19,7 @@ use crate::format::segment::{Footer, ICEBERG_LEVEL};
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::lsm::{self, Checkpoint, SegmentId, State};
 use crate::maintain::{self, CompactionReport};
-use crate::namespace::{Log, Namespace, View, with_segment_context};
+use crate::namespace::{GrowthPermit, Log, Namespace, View, with_segment_context};
 use crate::segment::SegmentReader;
 use crate::store::StoreKind;
 use crate::types::WalSeq;
@@ -28,6 +28,8 @@ use crate::types::WalSeq;
 const ATTEMPTS_MAX: u32 = 8;
 /// Concurrent reads or writes.
 const CONCURRENCY: usize = 8;
+/// The memory of one column of one tag as JSON, with its copies in the metadata and the response, bytes.
+const COLUMN_BYTES: u64 = 4 << 10;
 
 /// The treatment of unsigned integers from 2^63, which Iceberg has no type for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,9 +102,13 @@ pub(crate) async fn load_table(
         });
     }
     let mut tags = stream::iter(tags).buffered(CONCURRENCY);
+    let mut permits = Vec::new();
     while let Some((name, tag)) = tags.next().await {
         match tag {
-            Ok(snapshot) => table.tags.push((name, snapshot)),
+            Ok((snapshot, memory)) => {
+                table.tags.push((name, snapshot));
+                permits.push(memory);
+            }
             // Deleted meanwhile.
             Err(error) if error.code() == Code::StateNotRetained => {}
             Err(error) if error.code() == Code::SegmentsOutdated => {
@@ -183,7 +189,7 @@ async fn store_tag(
     name: &str,
     snapshot: lsm::Snapshot,
     options: IcebergOptions,
-) -> Result<Snapshot> {
+) -> Result<(Snapshot, GrowthPermit)> {
     if name == Table::MAIN_BRANCH {
         return Err(Error::invalid("Iceberg reserves this name"));
     }
@@ -192,7 +198,12 @@ async fn store_tag(
         &namespace.snapshot_state(snapshot).await?,
         snapshot.seq,
     );
-    store_snapshot(namespace, &view, snapshot.manifest, options).await
+    let bytes = COLUMN_BYTES * view.schema.attributes.len() as u64;
+    let memory = namespace.shared.growth.try_reserve(&namespace.name, bytes);
+    let memory =
+        memory.map_err(|error| error.within("the tags of the table, one for each snapshot"))?;
+    let snapshot = store_snapshot(namespace, &view, snapshot.manifest, options).await?;
+    Ok((snapshot, memory))
 }
 
 #[boxed]

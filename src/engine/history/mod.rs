@@ -38,6 +38,8 @@ use crate::types::{NamespaceSchema, WalSeq};
 
 /// The documents of one commit of a merge or undo, in bytes of memory. Smaller ones are atomic.
 const COMMIT_BYTES_MAX: usize = 32 << 20;
+/// Eighths of the memory for bulk work that the merges and undos of one namespace may take.
+const NAMESPACE_EIGHTHS: u32 = 4;
 /// The memory of a document besides its values.
 const DOCUMENT_OVERHEAD_BYTES: usize = 256;
 /// Attempts per commit when other writes change its documents.
@@ -98,6 +100,7 @@ async fn reserve_memory(namespace: &Arc<Namespace>) -> Result<Permit> {
     namespace
         .shared
         .bulk
+        .share(&format!("namespace {}", namespace.name), NAMESPACE_EIGHTHS)
         .reserve_clamped(4 * COMMIT_BYTES_MAX as u64)
         .await
 }

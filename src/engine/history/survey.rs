@@ -24,7 +24,7 @@ const UNDO_DOCUMENTS_MAX: usize = 1_000_000;
 pub(super) struct UndoScope {
     pub(super) start: Arc<View>,
     pub(super) end: WalSeq,
-    /// The documents of the selected writes, each with the size of its largest version among them.
+    /// The documents of the selected writes, each with the size of its largest version since the first of them.
     pub(super) documents: BTreeMap<DocId, u64>,
     /// The first of the selected writes.
     pub(super) first_seq: Option<WalSeq>,
@@ -89,10 +89,12 @@ impl UndoScope {
                     let undo_since = write.undo.as_ref().map(|undo| undo.after_seq);
                     scope.undo_starts.extend(undo_since);
                     for (id, row, key) in write.edits() {
+                        let row = write.effects.upserts.as_ref().zip(row);
+                        let bytes = || row.map_or(0, |(batch, row)| rows::row_bytes(batch, row));
                         if selection.contains(seq, key) && !is_model(key) {
-                            let row = write.effects.upserts.as_ref().zip(row);
-                            let bytes = row.map_or(0, |(batch, row)| rows::row_bytes(batch, row));
-                            scope.add_document(seq, id, bytes)?;
+                            scope.add_document(seq, id, bytes())?;
+                        } else if let Some(largest_bytes) = scope.documents.get_mut(&id) {
+                            *largest_bytes = bytes().max(*largest_bytes);
                         }
                     }
                 }

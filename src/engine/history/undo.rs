@@ -14,16 +14,19 @@ use super::{
     COMMIT_ATTEMPTS_MAX, COMMIT_BYTES_MAX, Commits, check_running, commit_cost_bytes,
     reserve_memory,
 };
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
 use crate::query::request::Point;
 use crate::read;
 use crate::rows::derived::DerivedVectors;
-use crate::rows::fields::unembedded_texts;
+use crate::rows::fields::{fields_bytes, unembedded_texts};
 use crate::rows::{Fields, convert};
 use crate::types::{DocId, NamespaceSchema, WalSeq};
 use crate::write::{self, Replacement, Selection};
+
+/// The memory of the versions of one commit's documents, bytes. Its size is planned from estimates, which this bounds.
+const HELD_BYTES_MAX: usize = 8 * COMMIT_BYTES_MAX;
 
 /// A request to take back writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -229,6 +232,7 @@ impl UndoRun<'_> {
             .map(|(first_version, undos)| Fold::new(first_version, &self.selection, &undos))
             .collect();
         let mut replay = Replay::after(namespace, &scope.start).await?;
+        let mut held_bytes = 0_usize;
         for _ in 0..COMMIT_ATTEMPTS_MAX {
             while let Some((header, step)) = replay.next(view.seq).await? {
                 check_running(&namespace.shared)?;
@@ -243,6 +247,10 @@ impl UndoRun<'_> {
                         continue;
                     }
                     fold.is_purged = false;
+                    held_bytes += edit.fields.as_ref().map_or(0, fields_bytes);
+                    held_bytes =
+                        held_bytes.saturating_sub(fold.revert.actual().map_or(0, fields_bytes));
+                    check_held_bytes(held_bytes)?;
                     if step.undo().is_none() && edit.is_derived(fold.revert.actual(), &derived) {
                         fold.revert.follow_model(edit.fields, &derived);
                         continue;
@@ -334,6 +342,16 @@ impl UndoRun<'_> {
             undo: is_recorded.then(|| Selection::clone(&self.selection)),
         })
     }
+}
+
+fn check_held_bytes(bytes: usize) -> Result<()> {
+    if bytes <= HELD_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot undo: expected at most {HELD_BYTES_MAX} bytes of versions for one commit, found more: narrow it with `since` and `until`"
+    );
+    Err(Error::new(ErrorKind::TooLarge, Code::TooLarge, message))
 }
 
 /// Checks that the values of a document from before a conversion all fit their new types.

@@ -7,15 +7,16 @@ use std::ops::Range;
 
 use futures::future;
 
-use super::Wal;
+use super::{Wal, check_location};
 use crate::error::Result;
-use crate::format::Slot;
+use crate::format::{Slot, path, wal as codec};
 use crate::lsm::{SlotHeader, State};
+use crate::rows;
 use crate::types::{SlotName, WalSeq};
 
 /// Slots read at once.
 const READ_AHEAD_SLOTS: u64 = 16;
-/// Bytes read at once, judging by the size of the previous slot.
+/// Bytes read at once, judging by the size of the previous slot, and bytes of rows after which no more are decoded.
 const READ_AHEAD_BYTES: u64 = 32 << 20;
 
 impl Wal {
@@ -106,11 +107,25 @@ impl SlotReader {
         let n_fitting =
             (READ_AHEAD_BYTES / self.last_header.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
         let count = n_fitting.min(until_seq.0.saturating_sub(self.last_header.seq.0)) as u32;
-        let reads = (first_slot.idx..first_slot.idx + count)
-            .map(|idx| self.wal.read_slot(SlotName { idx, ..first_slot }));
-        for slot in future::try_join_all(reads).await? {
+        let names =
+            (first_slot.idx..first_slot.idx + count).map(|idx| SlotName { idx, ..first_slot });
+        let keys = Vec::from_iter(names.clone().map(|name| path::slot(self.wal.id, name)));
+        let objects = future::try_join_all(keys.iter().map(|key| self.wal.bucket.get(key))).await?;
+        let mut decoded_bytes = 0;
+        for ((name, key), object) in names.zip(&keys).zip(objects) {
+            // Slots are compressed, so only decoding tells their size.
+            let Some(object) = object.found().filter(|_| decoded_bytes < READ_AHEAD_BYTES) else {
+                break;
+            };
+            let slot = match codec::decode(key, &object.bytes) {
+                Ok(slot) if check_location(key, name, &slot.header).is_ok() => Some(slot),
+                // It is read again, and its damage reported.
+                _ => self.wal.read_slot(name).await?,
+            };
             match slot.filter(|slot| slot.header.seq == self.last_header.seq.next()) {
                 Some(slot) => {
+                    decoded_bytes +=
+                        slot.effects.upserts.as_ref().map_or(0, rows::memory_bytes) as u64;
                     self.last_header = slot.header;
                     self.fetched_slots.push_back(slot);
                 }

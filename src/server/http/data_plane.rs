@@ -14,20 +14,19 @@ use elacsym_api::wire::namespace::settings::parse_metadata_update;
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::body::parse_query;
 use elacsym_api::wire::query::estimate::EstimateReply;
-use elacsym_api::wire::query::export::Export;
 use elacsym_api::wire::query::recall::{encode_recall, parse_recall};
-use elacsym_api::wire::query::reply::PlanReply;
-use elacsym_api::wire::query::stream::{Delimiters, encode_stream};
+use elacsym_api::wire::query::reply::{PlanReply, encode};
+use elacsym_api::wire::query::stream::Delimiters;
 use elacsym_api::wire::status::{Status, WarmReply};
 use elacsym_api::wire::write::body::{WriteBody, parse_creation, parse_write};
 use elacsym_api::wire::write::reply::encode_write;
 use elacsym_api::{Caller, Payload, Tenant};
 
-use super::body::json_bytes;
+use super::body::{charged_json, json_bytes};
 use super::error::Reply;
 use super::extract::{StartTime, idempotency_text};
 use super::operations::Preferences;
-use super::stream::{self, WantsEvents, run_query};
+use super::stream::{self, WantsEvents, encode_messages, run_query};
 use super::writer::Writer;
 use super::{AppState, feed, history};
 use crate::engine::after_commit;
@@ -107,8 +106,14 @@ pub(super) async fn query(
     let elapsed_ms = start_time.elapsed_ms(&state);
     let _span = Span::child("encode");
     if wants_events {
-        let messages = encode_stream(&response, body.format, elapsed_ms, Delimiters::EVENTS)?;
-        return Ok(stream::events(tenant.caller(), messages)?);
+        let messages = encode_messages(
+            tenant.caller(),
+            response,
+            body.format,
+            elapsed_ms,
+            Delimiters::EVENTS,
+        );
+        return Ok(stream::events(tenant.caller(), messages.await?)?);
     }
     let json = tenant.encode_response(response, body.format, elapsed_ms);
     Ok(json_bytes(json.await?))
@@ -141,15 +146,21 @@ pub(super) async fn recall(
     let (mut request, _reservation) = payload
         .parse(move |bytes, meter| parse_recall(bytes, seed, meter))
         .await?;
-    Ok(json_bytes(encode_recall(
-        &tenant.query(&mut request).await?,
-    )?))
+    let response = tenant.query(&mut request).await?;
+    let text = tenant
+        .caller()
+        .encode_result(response.memory_bytes(), move || encode_recall(&response));
+    charged_json(tenant.caller(), text.await?)
 }
 
 /// `GET /v1/namespaces/{ns}`, and `GET /v1/vectors/{ns}` for the pages that follow.
-pub(super) async fn export(tenant: Tenant, parameters: Parameters) -> Reply<Json<Export>> {
+pub(super) async fn export(tenant: Tenant, parameters: Parameters) -> Reply {
     let cursor = parameters.only(&["cursor"])?.text("cursor");
-    Ok(Json(tenant.export(cursor).await?))
+    let page = tenant.export(cursor).await?;
+    let text = tenant
+        .caller()
+        .encode_result(page.result_bytes, move || encode(&page));
+    charged_json(tenant.caller(), text.await?)
 }
 
 /// `DELETE /v2/namespaces/{ns}`; `?purge=true` deletes permanently.

@@ -7,12 +7,12 @@ use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use elacsym_api::wire::query::body::{QueryBody, ResponseFormat};
-use elacsym_api::wire::query::stream::{Delimiters, encode_stream};
+use elacsym_api::wire::query::stream::Delimiters;
 use elacsym_api::{Caller, Tenant};
 use futures::stream::{self, StreamExt};
 
 use super::paths::QUERY;
-use super::stream::{EVENT_HEADERS, error_message};
+use super::stream::{EVENT_HEADERS, encode_messages, error_message};
 use crate::error::{Error, Result};
 use crate::query::reply::QueryResponse;
 use crate::query::request::AsOf;
@@ -40,7 +40,7 @@ pub(super) async fn follow(
         .follow(body.request, resume_position.transpose()?)
         .await?;
     let caller = tenant.caller().clone();
-    let mut events = pages.map(move |page| encode_page(&caller, &page?, format));
+    let mut events = Box::pin(pages.then(move |page| encode_page(caller.clone(), page, format)));
     let first_event = events.next().await.transpose()?;
     let service = tenant.caller().service().clone();
     let later_events = stream::unfold(Some((events, service)), |state| async {
@@ -59,13 +59,21 @@ pub(super) async fn follow(
     Ok((EVENT_HEADERS, Body::from_stream(events)).into_response())
 }
 
-fn encode_page(caller: &Caller, page: &QueryResponse, format: ResponseFormat) -> Result<Bytes> {
+async fn encode_page(
+    caller: Caller,
+    page: Result<QueryResponse>,
+    format: ResponseFormat,
+) -> Result<Bytes> {
+    let page = page?;
+    let next_since = page.next_since;
     let elapsed_ms = page.coverage.execution_us / 1_000;
-    let mut events = encode_stream(page, format, elapsed_ms, Delimiters::EVENTS)?.bytes;
+    let mut events = encode_messages(&caller, page, format, elapsed_ms, Delimiters::EVENTS)
+        .await?
+        .bytes;
     if let Some(AsOf {
         seq,
         namespace: Some(namespace),
-    }) = page.next_since
+    }) = next_since
     {
         // The id becomes the last line of the last event.
         events.pop();

@@ -7,7 +7,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use elacsym_api::wire::byte_stream::IDLE_MS;
-use elacsym_api::wire::query::body::{QueryBody, parse_query};
+use elacsym_api::wire::query::body::{QueryBody, ResponseFormat, parse_query};
 use elacsym_api::wire::query::stream::{Delimiters, Messages, encode_stream};
 use elacsym_api::wire::status::ErrorReply;
 use elacsym_api::{Action, Caller, Payload, Service, Tenant};
@@ -80,6 +80,19 @@ pub(super) async fn run_query(tenant: &Tenant, body: &mut QueryBody) -> Result<Q
     tenant.run_query(body).await
 }
 
+/// Encodes a response as messages. Errors and cancel safety: as `Caller::encode_result`.
+pub(super) async fn encode_messages(
+    caller: &Caller,
+    response: QueryResponse,
+    format: ResponseFormat,
+    elapsed_ms: u64,
+    delimiters: Delimiters,
+) -> Result<Messages> {
+    let result_bytes = response.memory_bytes();
+    let encode = move || encode_stream(&response, format, elapsed_ms, delimiters);
+    caller.encode_result(result_bytes, encode).await
+}
+
 /// Builds the response for messages framed as events.
 pub(super) fn events(caller: &Caller, messages: Messages) -> Result<Response> {
     Ok((EVENT_HEADERS, caller.charge_response(messages.bytes)?).into_response())
@@ -93,12 +106,8 @@ pub(super) async fn socket(Namespace(name): Namespace, upgrade: Upgrade) -> Resp
             let tenant = caller.admit(name, Action::Read)?;
             let (mut body, _reservation) = payload.parse(parse_query).await?;
             let response = run_query(&tenant, &mut body).await?;
-            encode_stream(
-                &response,
-                body.format,
-                start_time.elapsed_ms(caller.service()),
-                Delimiters::NONE,
-            )
+            let elapsed_ms = start_time.elapsed_ms(caller.service());
+            encode_messages(&caller, response, body.format, elapsed_ms, Delimiters::NONE).await
         }
     })
 }

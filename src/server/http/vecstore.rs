@@ -246,11 +246,9 @@ async fn respond(
 ) -> Reply {
     let caller = target.caller.clone();
     let response = run(target, payload, mode).await?;
-    let bytes = encode(&VecStoreResults::new(
-        &response,
-        start_time.elapsed_ms(&state),
-    ))?;
-    charged_json(&caller, bytes)
+    let (result_bytes, elapsed_ms) = (response.memory_bytes(), start_time.elapsed_ms(&state));
+    let text = move || encode(&VecStoreResults::new(&response, elapsed_ms));
+    charged_json(&caller, caller.encode_result(result_bytes, text).await?)
 }
 
 /// `POST /v1/query` and `POST /query`.
@@ -297,14 +295,16 @@ pub(super) async fn estimate(target: Target, payload: Payload) -> Reply<Json<Est
 /// `GET /ws/query-stream`.
 pub(super) async fn socket(target: Target, upgrade: Upgrade) -> Response {
     upgrade.serve(move |caller, start_time, payload| {
-        let service = caller.service().clone();
         let target = Target {
-            caller,
+            caller: caller.clone(),
             ..target.clone()
         };
         async move {
             let response = run(target, payload, Mode::Plain).await?;
-            VecStoreResults::new(&response, start_time.elapsed_ms(&service)).into_messages()
+            let result_bytes = response.memory_bytes();
+            let elapsed_ms = start_time.elapsed_ms(caller.service());
+            let messages = move || VecStoreResults::new(&response, elapsed_ms).into_messages();
+            caller.encode_result(result_bytes, messages).await
         }
     })
 }

@@ -3,7 +3,6 @@
 use elacsym_api::wire::namespace::metadata::{list_view, parse_list};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::body::parse_query;
-use elacsym_api::wire::query::reply::encode_query;
 use elacsym_api::{Action, Caller, Tenant};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -321,9 +320,7 @@ fn select_attributes(body: &mut Json, schema: &NamespaceSchema, names: Vec<Strin
 async fn query(tenant: &Tenant, body: &Json) -> Result<Json> {
     let (mut body, _reservation) = tenant.caller().parse(body, parse_query).await?;
     let response = tenant.run_query(&mut body).await?;
-    let text = tenant
-        .caller()
-        .charge_response(encode_query(&response, body.format, 0)?)?;
+    let text = tenant.encode_response(response, body.format, 0).await?;
     serde_json::from_slice(&text)
         .map_err(|error| Error::internal("cannot read the response").with_source(error))
 }

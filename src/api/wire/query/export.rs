@@ -26,6 +26,9 @@ pub struct Export {
     next_cursor: Option<String>,
     /// The values of the attribute `vector`.
     vectors: Vec<Value>,
+    /// The memory of the rows that it was made of, bytes.
+    #[serde(skip)]
+    pub result_bytes: u64,
 }
 
 /// Builds the query for the page at `cursor`, of at most `max_rows` documents.
@@ -47,12 +50,12 @@ pub(crate) fn page_query(
 
 impl Export {
     pub(crate) fn new(response: &QueryResponse, format: ResponseFormat) -> Result<Self> {
-        to_columns(&encode_query(response, format, 0)?)
+        to_columns(&encode_query(response, format, 0)?, response.memory_bytes())
     }
 }
 
 /// Transposes the rows of a query response into columns.
-fn to_columns(response: &[u8]) -> Result<Export> {
+fn to_columns(response: &[u8], result_bytes: u64) -> Result<Export> {
     let mut response: Value = serde_json::from_slice(response).map_err(|error| {
         Error::internal("the query response is not valid JSON").with_source(error)
     })?;
@@ -86,5 +89,6 @@ fn to_columns(response: &[u8]) -> Result<Export> {
         ids,
         next_cursor,
         vectors,
+        result_bytes,
     })
 }
