@@ -70,6 +70,7 @@ impl Draw<'_> {
             });
         let writes = writes.collect();
         self.anywhere(writes);
+        self.workload.undo_due = Some(self.name.clone());
     }
 
     /// A snapshot or backup from the start of a backfill is restored while that waits for the model.

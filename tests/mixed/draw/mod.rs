@@ -107,6 +107,8 @@ pub(super) struct Workload {
     last_undo_round: u64,
     /// The last merge that may have brought only a plain vector to a document, a write that the model does not know of.
     last_vector_merge_round: u64,
+    /// The namespace whose writes of the last round an undo is to take apart.
+    undo_due: Option<String>,
     /// The keys whose secrets the clients were given, oldest first.
     keys: Vec<Key>,
     /// The bulk loads so far, which may be sent again.
@@ -152,6 +154,7 @@ impl Workload {
             n_calls: 0,
             last_undo_round: 0,
             last_vector_merge_round: 0,
+            undo_due: None,
             keys: Vec::new(),
             loads: Vec::new(),
             distributed_loads: Vec::new(),
@@ -233,6 +236,12 @@ impl Draw<'_> {
         }
         if !self.model.namespaces.contains_key(&self.name) {
             return self.revive();
+        }
+        if let Some(name) = self.workload.undo_due.take()
+            && self.model.namespaces.contains_key(&name)
+        {
+            self.name = name;
+            return self.undo_among(2);
         }
         if self.has_distributed_load() && self.random.below(3) == 0 {
             return self.distributed_load();
@@ -421,6 +430,11 @@ impl Draw<'_> {
     }
 
     fn undo(&mut self) {
+        self.undo_among(usize::MAX);
+    }
+
+    /// Undoes writes between two of the last `n_marks` ends of rounds.
+    fn undo_among(&mut self, n_marks: usize) {
         let born = self.model.namespaces[&self.name].born_in_round;
         let mut born = born.max(self.workload.last_vector_merge_round);
         // An undo whose writes have left the log counts as a write, and the model does not know when they leave.
@@ -429,11 +443,15 @@ impl Draw<'_> {
         }
         let marks = self.marks.get(&self.name).into_iter().flatten();
         let marks = Vec::from_iter(marks.copied().filter(|mark| mark.round >= born));
+        let marks = &marks[marks.len().saturating_sub(n_marks)..];
         if marks.len() < 2 {
             return self.writes(2);
         }
         self.workload.last_undo_round = self.moment.round;
-        let mut ends = [self.random.pick(&marks), self.random.pick(&marks)];
+        let mut ends = [self.random.pick(marks), self.random.pick(marks)];
+        if marks.len() == 2 {
+            ends = [marks[0], marks[1]];
+        }
         ends.sort_by_key(|mark| mark.round);
         if self.random.below(4) > 0 {
             ends[1] = marks[marks.len() - 1];
