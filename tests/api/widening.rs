@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{QUERY, Rig, WRITE};
+use super::rig::{Rig, WRITE};
 use super::{request, send};
 
 const INEXACT: i64 = (1 << 53) + 1;
@@ -132,9 +132,11 @@ async fn as_of_feeds_and_undo_span_a_widening_but_merge_needs_both_sides_widened
     let changes =
         json!([{"id": 1, "price": 10.0, "$change": "changed"}, {"id": 2, "$change": "left"}]);
     assert_eq!(rig.query(feed).await["rows"], changes);
-    let unfit = json!({"since": since, "filters": ["price", "Gt", 5.5]});
-    rig.refused("POST", QUERY, unfit, 410, "clear the copy")
-        .await;
+    let by_fraction = json!({"since": since, "filters": ["price", "Gt", 10.5]});
+    assert_eq!(
+        rig.query(by_fraction).await["rows"],
+        json!([{"id": 2, "$change": "left"}])
+    );
 
     let (status, history) = rig.call("GET", "documents/2/history", Value::Null).await;
     let oldest = history
