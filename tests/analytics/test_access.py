@@ -18,7 +18,7 @@ def test_key_lists_and_reads_only_its_namespaces(node):
         Readers(node.with_key("wrong"))
     readers = Readers(node.with_new_key("acme", namespaces="acme-*"))
     catalog = readers.catalog
-    assert catalog.list_namespaces() == [("default",), ("signed",)]
+    assert catalog.list_namespaces() == [("default",), ("float16",), ("signed",), ("signed_float16",)]
     assert catalog.list_tables("default") == [("default", "acme-1"), ("default", "acme-2")]
     tables = readers.sql.sql("SELECT name FROM (SHOW ALL TABLES) WHERE database = 'elacsym' AND schema = 'default'")
     assert sorted(tables.fetchall()) == [("acme-1",), ("acme-2",)]

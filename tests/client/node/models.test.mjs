@@ -48,7 +48,9 @@ test("texts are embedded, found by meaning and reranked", async () => {
     distance_metric: "cosine_distance",
   });
   assert.equal(written.performance.embedding_tokens, 2);
-  assert.deepEqual((await ns.schema()).text.embed, { model: "topics", attribute: "meaning", dims: 3 });
+  const { fingerprint, ...embed } = (await ns.schema()).text.embed;
+  assert.deepEqual(embed, { model: "topics", attribute: "meaning", dims: 3 });
+  assert.match(fingerprint, /^[0-9a-f]{16}$/);
   await ns.write({ patch_rows: [{ id: 2, text: "green hills" }] });
   for (const row of await everything(ns)) assert.deepEqual(row.meaning, vectorOf(row.text));
 

@@ -59,7 +59,8 @@ def model_reranks_one_query_or_several(fixture: Fixture) -> None:
 
 def client_retries_an_outage_but_not_a_refusal(fixture: Fixture) -> None:
     ns, patch = fixture.namespace(max_retries=1), [{"id": 3, "text": "mountain bread"}]
-    fixture.provider.statuses[:] = [400, 503]
+    # After a refusal, the server tries a text that every model takes.
+    fixture.provider.statuses[:] = [400, 400, 503]
     raises(turbopuffer.BadRequestError, lambda: ns.write(patch_rows=patch), "model `topics` refused")
     equal(fixture.provider.statuses, [503])
     ns.write(patch_rows=patch)
