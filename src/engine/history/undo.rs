@@ -20,9 +20,9 @@ use crate::namespace::{Namespace, View};
 use crate::query::request::Point;
 use crate::read;
 use crate::rows::derived::DerivedVectors;
-use crate::rows::fields::{fields_bytes, unembedded_texts};
+use crate::rows::fields::{fields_bytes, is_hidden, unembedded_texts};
 use crate::rows::{Fields, convert};
-use crate::types::{DocId, NamespaceSchema, WalSeq};
+use crate::types::{DocId, NamespaceSchema, WalSeq, system};
 use crate::write::{self, Replacement, Selection};
 
 /// The memory of the versions of one commit's documents, bytes. Its size is planned from estimates, which this bounds.
@@ -267,9 +267,8 @@ impl UndoRun<'_> {
             if view.schema != schema || replay.conversions != scope.conversions {
                 return Ok(false);
             }
-            let planned_commit =
-                Commits::from_documents(folds.iter().filter_map(|fold| fold.revert.change()));
-            let (replacement, mut seq) = (self.replacement(&schema, ids, &folds)?, None);
+            let (replacement, planned_commit) = self.replacement(&schema, ids, &folds)?;
+            let mut seq = None;
             if should_write && !replacement.documents.is_empty() {
                 let Some(outcome) = write::replace(namespace, &view, replacement).await? else {
                     view = namespace.live_view().await?;
@@ -318,29 +317,44 @@ impl UndoRun<'_> {
         Ok(undos)
     }
 
+    /// The documents to write, and the count of those among them that change.
     fn replacement(
         &self,
         schema: &Arc<NamespaceSchema>,
         ids: &[DocId],
         folds: &[Fold],
-    ) -> Result<Replacement> {
+    ) -> Result<(Replacement, Commits)> {
         let is_recorded = self.namespace.shared.options.records_authors();
-        let mut documents = Vec::new();
+        let now = self.namespace.shared.clock.now();
+        let (mut documents, mut changes) = (Vec::new(), Vec::new());
         for (id, fold) in ids.iter().zip(folds) {
             let unchanged_version = (is_recorded && fold.has_effect).then(|| fold.revert.actual());
-            if let Some(version) = fold.revert.change().or(unchanged_version) {
-                version.map_or(Ok(()), |fields| check_types(schema, id, fields))?;
-                let stored = fold.revert.actual().filter(|_| !fold.is_purged);
-                version.map_or(Ok(()), |fields| check_embedded(schema, id, fields, stored))?;
-                documents.push((id.clone(), version.cloned()));
+            let Some(mut version) = fold.revert.change().or(unchanged_version) else {
+                continue;
+            };
+            let stored = fold.revert.actual().filter(|_| !fold.is_purged);
+            if let Some(fields) = version {
+                check_types(schema, id, fields)?;
+                let is_due_for_purge = is_hidden(fields, now)
+                    && (fold.is_purged || !fields.contains_key(system::DELETED_AT));
+                match check_embedded(schema, id, fields, stored) {
+                    // A purge came before the backfill. Nobody would see this version, so it refuses nothing.
+                    Err(_) if is_due_for_purge => version = None,
+                    checked => checked?,
+                }
             }
+            if fold.revert.change().is_some() && version != fold.revert.actual() {
+                changes.push(version);
+            }
+            documents.push((id.clone(), version.cloned()));
         }
-        Ok(Replacement {
+        let replacement = Replacement {
             schema: Arc::clone(schema),
             documents,
             author: self.request.author.clone(),
             undo: is_recorded.then(|| Selection::clone(&self.selection)),
-        })
+        };
+        Ok((replacement, Commits::from_documents(changes.into_iter())))
     }
 }
 

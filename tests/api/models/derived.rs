@@ -14,7 +14,7 @@ use super::{
     MODEL, backfill, embedded_texts, idle_embeddings, numbers, rows, schema, start, upsert,
     with_backfills,
 };
-use crate::rig::{Rig, assert_includes};
+use crate::rig::{Rig, START, assert_includes};
 
 const SECOND_MODEL: &str = "cohere/small";
 
@@ -257,6 +257,23 @@ async fn undo_of_a_price_needs_no_vector_that_the_backfill_has_yet_to_make() {
     backfill(&rig).await;
     assert_eq!(prices(&rig).await, json!([[1, null]]));
     assert_eq!(embedded_texts(&rig, "t").await, ["one"]);
+}
+
+#[tokio::test]
+async fn undo_is_not_refused_for_an_expired_text_from_before_the_embedding() {
+    let (rig, _provider) = start().await;
+    let expiring =
+        json!([{"id": 1, "text": "old", "$expires_at": START + 10}, {"id": 2, "text": "two"}]);
+    let before = rig.write(json!({"upsert_rows": expiring})).await;
+    rig.write(json!({"deletes": [1], "patch_rows": [{"id": 2, "p": 5}]}))
+        .await;
+    embed(&rig, "t", "embed_text", MODEL).await;
+    rig.refused("POST", "undo", undo(&before, None), 400, "document `1`")
+        .await;
+    rig.clock.advance_ms(20_000);
+    rig.ok("POST", "undo", undo(&before, None)).await;
+    assert_eq!(prices(&rig).await, json!([[2, null]]));
+    assert_eq!(check(&rig, true, false).await, []);
 }
 
 #[tokio::test]

@@ -5,6 +5,12 @@ use crate::call::{Action, Edit, EmbeddingChange, Patch, Route, TEXT};
 use crate::embeddings::TARGETS;
 
 impl Draw<'_> {
+    /// Whether an embedding would choose the metric of a namespace, which the writes of vectors then could not name.
+    fn may_lack_metric(&self, name: &str) -> bool {
+        let contents = &self.model.namespaces[name].contents;
+        self.workload.features.has_vectors && contents.visible(self.moment).is_empty()
+    }
+
     /// The embedding that the namespace can add next, if any.
     fn addition(&self) -> Option<Action> {
         let contents = &self.model.namespaces[&self.name].contents;
@@ -12,6 +18,7 @@ impl Draw<'_> {
         let target = targets.find(|target| {
             !contents.embeddings.contains_key(target) && !contents.plain_vectors.contains(target)
         });
+        let target = target.filter(|_| !self.may_lack_metric(&self.name));
         target.map(|target| Action::Embedding(target, EmbeddingChange::Add))
     }
 
@@ -40,7 +47,7 @@ impl Draw<'_> {
         self.exposed(action.clone());
         if self.random.below(4) > 0 {
             for name in self.model.namespaces.keys() {
-                if *name != self.name {
+                if *name != self.name && !self.may_lack_metric(name) {
                     self.client(1, 0, name, vec![action.clone()]);
                 }
             }
