@@ -15,6 +15,9 @@ use parquet::file::writer::SerializedColumnWriter;
 /// Vectors per call to the column writer.
 const WRITE_BATCH_ROWS: usize = 256;
 
+/// Components per call to Arrow's writer, which takes over 40 bytes for each `f16`: half a gigabyte for a whole row group.
+const WRITE_COMPONENTS_MAX: usize = 1 << 18;
+
 /// Writes batches of the writer's schema in row groups of `group_rows` rows, and returns the file.
 pub(super) fn write(
     writer: ArrowWriter<Vec<u8>>,
@@ -50,8 +53,8 @@ pub(super) fn write(
                 )?;
                 continue;
             }
-            for column in columns {
-                for (writer, leaf) in writers.iter_mut().zip(compute_leaves(field, column)?) {
+            for column in columns.flat_map(slices) {
+                for (writer, leaf) in writers.iter_mut().zip(compute_leaves(field, &column)?) {
                     writer.write(&leaf)?;
                 }
             }
@@ -81,6 +84,30 @@ fn groups(batches: &[RecordBatch], max_rows: usize) -> Vec<Vec<RecordBatch>> {
     }
     groups.extend((!group.is_empty()).then_some(group));
     groups
+}
+
+/// Slices a column, without copying, into parts of one row or at most [`WRITE_COMPONENTS_MAX`] components.
+fn slices(column: &ArrayRef) -> Vec<ArrayRef> {
+    let n_rows = column.len();
+    if n_rows < 2 || n_components(column) <= WRITE_COMPONENTS_MAX {
+        return vec![ArrayRef::clone(column)];
+    }
+    let half = n_rows / 2;
+    let halves = [column.slice(0, half), column.slice(half, n_rows - half)];
+    halves.iter().flat_map(slices).collect()
+}
+
+/// The components in a column of vectors or of lists of vectors, and 0 for any other.
+fn n_components(column: &ArrayRef) -> usize {
+    let dims = |array: &ArrayRef| {
+        array
+            .as_fixed_size_list_opt()
+            .map_or(0, |vectors| vectors.value_length() as usize)
+    };
+    match column.as_list_opt::<i32>() {
+        Some(lists) => lists.offsets().lengths().sum::<usize>() * dims(lists.values()),
+        None => column.len() * dims(column),
+    }
 }
 
 /// The components and dimensions of a column of `f32` vectors without nulls.
@@ -118,6 +145,7 @@ fn write_vectors(mut column: SerializedColumnWriter<'_>, parts: &[(&[f32], usize
 mod tests {
     use std::sync::Arc;
 
+    use arrow_array::builder::{FixedSizeListBuilder, Float32Builder, ListBuilder};
     use arrow_array::{FixedSizeListArray, UInt64Array};
     use arrow_select::concat::concat_batches;
     use bytes::Bytes;
@@ -154,5 +182,37 @@ mod tests {
                 all
             );
         }
+    }
+
+    #[test]
+    fn wide_vectors_and_lists_of_them_are_written_in_bounded_slices() {
+        const DIMS: i32 = 1_024;
+        let builder = || FixedSizeListBuilder::new(Float32Builder::new(), DIMS);
+        let (mut vectors, mut lists) = (builder(), ListBuilder::new(builder()));
+        for row in 0..600_u16 {
+            let vector = [f32::from(row); DIMS as usize];
+            vectors.values().append_slice(&vector);
+            vectors.append(row != 7);
+            for _ in 0..row % 4 {
+                lists.values().values().append_slice(&vector);
+                lists.values().append(true);
+            }
+            lists.append(true);
+        }
+        let columns: [(&str, ArrayRef); 2] = [
+            ("v", Arc::new(vectors.finish())),
+            ("l", Arc::new(lists.finish())),
+        ];
+        for ((_, column), n_vectors) in columns.iter().zip([600, 900]) {
+            let sizes: Vec<usize> = slices(column).iter().map(n_components).collect();
+            assert_eq!(sizes.iter().sum::<usize>(), n_vectors * DIMS as usize);
+            assert!(sizes.iter().all(|size| *size <= WRITE_COMPONENTS_MAX));
+        }
+        let all = RecordBatch::try_from_iter(columns).expect("a batch");
+        let writer = ArrowWriter::try_new(Vec::new(), all.schema(), None).expect("a writer");
+        let file = write(writer, std::slice::from_ref(&all), 600).expect("a file");
+        let reader = ParquetRecordBatchReaderBuilder::try_new(Bytes::from(file)).expect("Parquet");
+        let read = reader.build().expect("a reader").next();
+        assert_eq!(read.expect("a batch").expect("rows"), all);
     }
 }
