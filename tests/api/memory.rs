@@ -8,7 +8,7 @@ use crate::{BODY_BYTES_MAX, app, request, send};
 #[cfg(target_os = "linux")]
 mod bystander;
 #[cfg(target_os = "linux")]
-mod capped;
+pub(crate) mod capped;
 mod files;
 #[cfg(target_os = "linux")]
 mod grpc;

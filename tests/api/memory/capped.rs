@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// A bound on the resident memory of the process: three quarters of the default budget for bodies.
 pub(super) const PEAK_KIB_MAX: u64 = 768 << 10;
 
-pub(super) struct Server {
+pub(crate) struct Server {
     pub(super) child: Child,
     address: String,
     pub(super) grpc_address: String,
@@ -36,6 +36,10 @@ impl Server {
 
     /// Starts with these variables in the environment.
     pub(super) fn with_settings(settings: &[(&str, &str)]) -> Self {
+        Self::on_store("memory://", settings)
+    }
+
+    pub(crate) fn on_store(url: &str, settings: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let mut child = Command::new("/bin/sh")
             // Unlike `-v`, this leaves out the address space that allocators set aside for each core.
@@ -52,7 +56,7 @@ impl Server {
                 "--grpc-port",
                 "0",
                 "--storage-url",
-                "memory://",
+                url,
             ])
             .env_clear()
             .envs(settings.iter().copied())
@@ -85,7 +89,7 @@ impl Server {
     }
 
     /// Like `open`, for a method and a path.
-    pub(super) fn send(
+    pub(crate) fn send(
         &self,
         route: &str,
         headers: &str,
@@ -134,7 +138,7 @@ impl Server {
         assert_eq!(found["rows"], json!([{"id": 1}]));
     }
 
-    pub(super) fn peak_kib(&self) -> u64 {
+    pub(crate) fn peak_kib(&self) -> u64 {
         let status =
             std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("a status");
         let line = status
