@@ -1,9 +1,9 @@
 //! Coerces file values to their declared types: strings to numbers, numbers to dates, and other values to strings.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use super::table;
+use super::{excerpt, table};
 use crate::types::document::{Document, RawValue, SchemaSpec};
 use crate::types::{AttributeType, ScalarType, Timestamp, limits};
 
@@ -18,6 +18,9 @@ pub struct TypeCoercion {
     kinds: BTreeMap<String, ScalarType>,
     /// The attributes of text, each with whether it is a list.
     texts: BTreeMap<String, bool>,
+    /// The first of them that took a number with a point, whose spelling the parser does not keep.
+    respelled_attribute: OnceLock<String>,
+    is_noted: bool,
 }
 
 impl TypeCoercion {
@@ -34,7 +37,7 @@ impl TypeCoercion {
         });
         Self {
             kinds: kinds.collect(),
-            texts: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -80,11 +83,35 @@ impl TypeCoercion {
         if matches!(value, RawValue::String(_)) {
             return 0;
         }
-        match self.texts.get(path) {
-            Some(true) => items_to_text(value),
-            Some(false) => to_text(value, true),
-            None => 0,
+        let Some(is_list) = self.texts.get(path) else {
+            return 0;
+        };
+        if has_float(value) {
+            self.respelled_attribute.get_or_init(|| path.to_owned());
         }
+        match is_list {
+            true => items_to_text(value),
+            false => to_text(value, true),
+        }
+    }
+
+    /// Returns the note on the documents so far, once.
+    pub(crate) fn take_note(&mut self) -> Option<String> {
+        let attribute = self.respelled_attribute.get().filter(|_| !self.is_noted)?;
+        self.is_noted = true;
+        Some(format!(
+            "`{}` has numbers in their shortest form, so `1.10` is `1.1`: quote them to keep their digits",
+            excerpt(attribute)
+        ))
+    }
+}
+
+fn has_float(value: &RawValue) -> bool {
+    match value {
+        RawValue::Float(_) => true,
+        RawValue::Numbers { values, .. } => values.iter().any(|number| number.fract() != 0.0),
+        RawValue::Array(items) => items.iter().any(has_float),
+        _ => false,
     }
 }
 

@@ -241,6 +241,7 @@ impl Source {
         for document in parsed.piece.documents.chunks_mut(1) {
             meter.charge(self.coercion.apply(document))?;
         }
+        parsed.piece.notes.extend(self.coercion.take_note());
         self.reshaper.apply(&mut parsed.piece, &meter)?;
         parsed.permits.extend(meter.into_permits());
         let columns = self.reader.columns();

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::files::{expect_column, expect_refusal, expect_rows};
+use super::files::{expect_column, expect_refusal, expect_rows, import_text};
 
 fn lines(rows: &Value) -> String {
     rows.as_array()
@@ -31,7 +31,7 @@ fn header_that_lacks_one_name_puts_no_value_under_another() {
     let rows = |first: Value, second: Value| json!([{"id": 1, "column_1": first, "name": "Ann", "age": 30}, {"id": 2, "column_1": second, "name": "Bo", "age": 41}]);
     for (text, first, second) in [
         ("name,age / 0,Ann,30 / 1,Bo,41", json!(0), json!(1)),
-        ("name\tage / 1\tAnn\t30 / 2\tBo\t41", json!(1), json!(2)),
+        ("name\tage / 0\tAnn\t30 / 1\tBo\t41", json!(0), json!(1)),
         (
             r#""name";"age" / "x";"Ann";30 / "y";"Bo";41"#,
             json!("x"),
@@ -55,10 +55,26 @@ fn header_that_lacks_one_name_puts_no_value_under_another() {
         json!([{"id": 1, "n": 7}, {"id": 2, "n": 9}]),
         "",
     );
+    for (first, second) in [(1, 2), (7, 9)] {
+        expect_rows(
+            "a.csv",
+            &format!(r#""id","name" / "{first}","Ann","Oslo" / "{second}","Bo","Rome""#),
+            json!([{"id": first, "name": "Ann", "column_3": "Oslo"}, {"id": second, "name": "Bo", "column_3": "Rome"}]),
+            "`column_3`",
+        );
+    }
+    expect_rows(
+        "a.csv --number-rows",
+        r#""Report" / "name","city" / "Ann","Oslo" / "Bo","Rome""#,
+        json!([{"id": 1, "name": "Ann", "city": "Oslo"}, {"id": 2, "name": "Bo", "city": "Rome"}]),
+        "earlier lines were skipped",
+    );
     for text in [
         "id,name / 0,a,Ann / 1,b,Bo",
         "id,name / 1,17,Ann / 2,18,Bo",
         "mpg,cyl / Mazda,21,6 / Fiat,32,4",
+        "name,age / 1,Ann,30 / 2,Bo,41",
+        "user,name / 1,Ann,Oslo / 2,Bo,Rome",
     ] {
         expect_refusal("a.csv --number-rows", text, "line 1: expected 3 names");
     }
@@ -120,6 +136,23 @@ fn single_column_keeps_its_header_and_its_commas() {
 }
 
 #[test]
+fn title_above_a_single_column_is_pointed_out() {
+    for (text, is_doubted) in [
+        ("Parts /  / name / Bolt", true),
+        ("# exported today / name / Bolt", true),
+        ("Parts: / name / Bolt", true),
+        ("Parts / size / 8 / 12", true),
+        ("name / Bolt / Nut", false),
+        ("size / 8 / 12", false),
+    ] {
+        let (_, is_done, told) = import_text("a.csv --number-rows", text);
+        assert!(is_done, "{text}: {told}");
+        let has_note = told.contains("line 1 was read as the header, though it looks like a title");
+        assert_eq!(has_note, is_doubted, "{text}: {told}");
+    }
+}
+
+#[test]
 fn values_that_only_look_like_grouped_numbers_are_text() {
     for cells in [
         ["192.168.100.200", "10.100.200.250"],
@@ -168,7 +201,7 @@ fn declared_string_takes_values_of_any_kind() {
         &format!("a.json --nested --schema {schema}"),
         &file,
         rows,
-        "",
+        "so `1.10` is `1.1`",
     );
     // The parser has rounded this number.
     let large = r#"{"id":1,"page":123456789012345678901234567890}"#;

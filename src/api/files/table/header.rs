@@ -7,6 +7,7 @@ use super::cell::{self, DateOrder, Style};
 use super::options::TableOptions;
 use super::row_names;
 use super::rows::Row;
+use super::single_column::may_be_title;
 use super::sniff::{SAMPLE_ROWS, usual_width};
 use crate::error::{Error, Result};
 use crate::files::{check_columns, excerpt};
@@ -97,6 +98,12 @@ pub(super) fn take(
             "{location} was read as the header, though it looks like a row: {HEADER_ADVICE}"
         ));
     }
+    let sample = &rows[..rows.len().min(SAMPLE_ROWS)];
+    if width == 1 && !options.lacks_header && may_be_title(&first_row, sample) {
+        notes.push(format!(
+            "{location} was read as the header, though it looks like a title: if it is one, remove it"
+        ));
+    }
     let mut later_cells = first_row.record.iter().skip(1).peekable();
     Ok(Header {
         headings: headings(labels, id_index, options, &location)?,
@@ -149,8 +156,16 @@ fn find(rows: &[Row], options: &TableOptions) -> Option<usize> {
             && count_filled_cells(row) == row.record.len()
             && row.record.len() + 1 == first.record.len()
             && !row.cells().any(is_number_or_date)
-            && ((row.starts_with_quote && first.starts_with_quote)
-                || (row.record.len() > 1 && first.cells().any(is_number_or_date)));
+            // Any one of these also fits a title above a header.
+            && [
+                row.starts_with_quote && first.starts_with_quote,
+                row.record.len() > 1,
+                first.cells().any(is_number_or_date),
+            ]
+            .into_iter()
+            .filter(|is_sign| *is_sign)
+            .count()
+                >= 2;
         !is_separator_directive(row)
             && !names_id(first)
             && (names_id(row) || is_above_data || is_above_row_names)

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use super::header::is_number_or_date;
 use super::rows::Row;
 use super::sniff::SAMPLE_ROWS;
 use crate::error::{Error, Result};
@@ -26,17 +27,21 @@ pub(super) fn are_first(header: &Row, rows: &[Row], id_name: &str) -> Result<boo
     if column(width - 1).all(str::is_empty) || !is_key(0) {
         return Ok(false);
     }
-    if header.starts_with_quote && sample.iter().all(|row| row.starts_with_quote) {
+    let names_id_first = header.cell(0).trim().eq_ignore_ascii_case(id_name);
+    // R quotes its row names, but so does a program that quotes every cell, ids too.
+    let is_quoted = header.starts_with_quote && sample.iter().all(|row| row.starts_with_quote);
+    let has_numbers = || (1..width).any(|index| column(index).all(is_number_or_date));
+    if is_quoted && (!names_id_first || (counts_from(1, column(0)) && has_numbers())) {
         return Ok(true);
     }
-    if header.cell(0).trim().eq_ignore_ascii_case(id_name) {
+    if names_id_first {
         let is_code = |cell: &str| {
             cell.contains(|sign: char| sign.is_ascii_digit()) && !cell.contains(['.', ' '])
         };
         if !is_key(1) || !(column(1).all(is_code) || counts_from(0, column(0))) {
             return Ok(false);
         }
-    } else if counts_from(0, column(0)) || counts_from(1, column(0)) {
+    } else if counts_from(0, column(0)) {
         return Ok(true);
     }
     Err(Error::invalid(format!(

@@ -21,8 +21,7 @@ pub(super) fn is_single_column(rows: &[Row], id_name: &str) -> bool {
         return false;
     };
     let name = first.cell(0).trim();
-    let is_title =
-        second.line > first.line + 1 || name.starts_with(['#', '`']) || name.ends_with(':');
+    let is_title = is_marked_as_title(first, second);
     // A program that quotes cells would have quoted these commas too.
     if first.record.len() > 1 || is_title || split_rows().any(|row| row.starts_with_quote) {
         return false;
@@ -45,6 +44,23 @@ pub(super) fn is_single_column(rows: &[Row], id_name: &str) -> bool {
     split_rows().all(is_prose)
         || split_rows().all(is_number)
         || !(name.contains(' ') || (is_uniform && width > 2))
+}
+
+/// Whether the line that was taken for the header of a single column may be a title above the real one.
+///
+/// Only the user can tell: `#` may be a name, and a blank line an empty value.
+pub(super) fn may_be_title(header: &Row, body: &[Row]) -> bool {
+    let [second, later_rows @ ..] = body else {
+        return false;
+    };
+    let mut later_cells = later_rows.iter().map(|row| row.cell(0)).peekable();
+    let is_above_numbers = later_cells.peek().is_some() && later_cells.all(is_number_or_date);
+    is_marked_as_title(header, second) || (is_above_numbers && !is_number_or_date(second.cell(0)))
+}
+
+fn is_marked_as_title(row: &Row, next: &Row) -> bool {
+    let text = row.cell(0).trim();
+    next.line > row.line + 1 || text.starts_with(['#', '`']) || text.ends_with(':')
 }
 
 /// Whether a row names the ids, or has no number though a column below it has only those.
