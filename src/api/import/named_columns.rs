@@ -18,6 +18,8 @@ pub(super) struct NamedColumns {
     missing: BTreeMap<String, NamedColumn>,
     /// The first columns of the file; `None` until it has had a row.
     listing: Option<String>,
+    /// Whether an earlier piece has gone to be written, so that a refusal would leave a part of the file.
+    has_earlier_piece: bool,
 }
 
 struct NamedColumn {
@@ -38,6 +40,7 @@ impl NamedColumns {
         Self {
             missing: names.map(|name| (name.clone(), column(name))).collect(),
             listing: None,
+            has_earlier_piece: false,
         }
     }
 
@@ -46,6 +49,7 @@ impl NamedColumns {
         let Some(first) = documents.first().filter(|_| !self.missing.is_empty()) else {
             return;
         };
+        self.has_earlier_piece = self.listing.is_some();
         self.missing.retain(|name, column| {
             let has_value = |document: &Document| has_path(&document.attributes, &column.attribute);
             let is_listed = |label: &String| label == name || *label == *column.attribute;
@@ -61,7 +65,8 @@ impl NamedColumns {
         });
     }
 
-    /// Returns a note for each missing column, once no more can come. Errors: `InvalidRequest` if it is required.
+    /// Returns a note for each missing column, once no more can come. Errors: `InvalidRequest` if it is required, and no
+    /// row has been written.
     pub(super) fn finish(&mut self) -> Result<Vec<String>> {
         let Some(listing) = &self.listing else {
             return Ok(Vec::new());
@@ -71,7 +76,7 @@ impl NamedColumns {
                 "the file has no column `{}`, which an option names",
                 excerpt(&name)
             );
-            if column.is_required {
+            if column.is_required && !self.has_earlier_piece {
                 return Err(Error::invalid(format!(
                     "{problem}: expected one of {listing}"
                 )));

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::files::{expect_refusal, folder, import, import_text, rows_of};
+use serde_json::json;
+
+use super::files::{expect_refusal, expect_rows, folder, import, import_text, rows_of};
 use super::sources::{import_in, stored};
 use super::{done, run};
 use crate::models::mock::{KEY, Provider};
@@ -234,6 +236,40 @@ async fn column_that_an_option_names_must_exist() {
         "{told}"
     );
     assert_eq!(rows_of(dir, &["t"])[0]["q"], 1);
+}
+
+#[test]
+fn column_that_only_the_end_of_a_long_file_shows_to_be_missing_costs_no_row() {
+    let padding = " ".repeat(1 << 20);
+    let lines = String::from_iter((0..20).map(|id| format!("{{\"id\":{id},{padding}\"n\":1}}\n")));
+    let dir = folder(&[("a.ndjson", lines.as_bytes())]);
+    let (is_done, told) = import(dir.path(), "a.ndjson --map old=new");
+    assert!(is_done && told.contains("no column `old`"), "{told}");
+    let rows = rows_of(dir.path(), &["t"]);
+    assert_eq!(rows.as_array().map(Vec::len), Some(20));
+}
+
+#[test]
+fn map_renames_a_nested_field_once_at_any_depth() {
+    for (maps, line, row) in [
+        (
+            "--map a.b=x",
+            r#"{"id":1,"attributes":{"a":{"b":1}}}"#,
+            json!({"id": 1, "x": 1}),
+        ),
+        (
+            "--map g.a=g.b --map g.b=g.a",
+            r#"{"id":1,"g.a":1,"g.b":2,"m":{"x":3}}"#,
+            json!({"id": 1, "g.a": 2, "g.b": 1, "m.x": 3}),
+        ),
+        (
+            "--map a.b=x",
+            r#"{"id":1,"a":{"b":{"c":1}}}"#,
+            json!({"id": 1, "x.c": 1}),
+        ),
+    ] {
+        expect_rows(&format!("a.ndjson {maps}"), line, json!([row]), "");
+    }
 }
 
 #[test]

@@ -211,7 +211,7 @@ fn flatten(
                     flatten_value(
                         names.of(&name),
                         value,
-                        keeps_object,
+                        (names, keeps_object),
                         meter,
                         &mut flat_attributes,
                     )?;
@@ -222,7 +222,7 @@ fn flatten(
                 flatten_value(
                     names.of(&name),
                     value,
-                    keeps_object,
+                    (names, keeps_object),
                     meter,
                     &mut flat_attributes,
                 )?;
@@ -237,14 +237,6 @@ fn flatten(
         flat_attributes.retain(|(name, _)| !is_below(name, path));
         take_value(&mut flat_attributes, path);
     }
-    if last_flattened_name.is_some() && !names.renamed.is_empty() {
-        for (name, _) in flat_attributes
-            .iter_mut()
-            .filter(|(name, _)| name.contains('.'))
-        {
-            *name = names.of(name);
-        }
-    }
     document.attributes = flat_attributes;
     Ok(last_flattened_name)
 }
@@ -252,7 +244,7 @@ fn flatten(
 fn flatten_value(
     name: Arc<str>,
     value: RawValue,
-    keeps_object: &dyn Fn(&str) -> bool,
+    (names, keeps_object): (&ColumnNames, &dyn Fn(&str) -> bool),
     meter: &Meter,
     flat_attributes: &mut Vec<(Arc<str>, RawValue)>,
 ) -> Result<()> {
@@ -264,7 +256,10 @@ fn flatten_value(
             for (child_name, value) in entries {
                 meter.charge((name.len() + child_name.len() + HEAP_BYTES) as u64)?;
                 let name = Arc::from(format!("{name}.{child_name}"));
-                flatten_value(name, value, keeps_object, meter, flat_attributes)?;
+                if !names.is_excluded(&name) {
+                    let rules = (names, keeps_object);
+                    flatten_value(names.of(&name), value, rules, meter, flat_attributes)?;
+                }
             }
         }
         value => flat_attributes.push((name, value)),
