@@ -112,8 +112,9 @@ pub(crate) async fn prepare(
             terms.writable_ids = Some(Arc::new(rehearsal.ids));
         }
     }
+    let may_return = terms.writable_ids.is_some();
     let vectors = vectors
-        .complete(shared, &batch, payment.meter, payment.paid)
+        .complete(shared, &batch, payment.meter, payment.paid, may_return)
         .await?;
     let request = WriteRequest {
         batch: Arc::new(plan.fill(Arc::unwrap_or_clone(batch), vectors)),

@@ -18,7 +18,7 @@ use crate::types::{DocId, NamespaceName, NamespaceSchema, Value};
 /// Vectors by the model's fingerprint, the dimensions, and then the text.
 type VectorsByText = BTreeMap<(String, u32), BTreeMap<Arc<str>, RawValue>>;
 
-/// The vectors of a write that failed for one text, and their memory. A load sends the other rows again, and must not pay twice.
+/// The vectors of a write that may be sent again, whole or without a text that failed, and their memory. None is paid twice.
 #[derive(Debug, Default)]
 pub(crate) struct PaidVectors(Mutex<(VectorsByText, GrowthPermit)>);
 
@@ -102,7 +102,7 @@ impl WriteVectors {
         has_skipped
     }
 
-    /// Has the models embed the remaining texts, equal ones once.
+    /// Has the models embed the remaining texts, equal ones once. If the write `may_return` to be prepared again, `paid` keeps them.
     ///
     /// Errors: those of the models, with the row and id of a text that one refuses. Cancel safe.
     #[boxed]
@@ -112,6 +112,7 @@ impl WriteVectors {
         batch: &WriteBatch,
         meter: &ModelMeter,
         paid: &PaidVectors,
+        may_return: bool,
     ) -> Result<Vec<Vec<RawValue>>> {
         let key = |target: &TargetPlan| (target.embedding.fingerprint.clone(), target.dims);
         // Every model is looked up, and the quota asked for all, before the first is paid.
@@ -161,8 +162,10 @@ impl WriteVectors {
             let vectors: Option<Vec<RawValue>> = vectors.collect();
             by_target.push(vectors.ok_or_else(|| Error::internal("a text has no vector"))?);
         }
-        // A load with many refusals goes on in smaller batches, whose vectors may be among these.
-        if has_earlier_rows {
+        if may_return {
+            *paid.0.lock() = (known, self.memory);
+        } else if has_earlier_rows {
+            // A load with many refusals goes on in smaller batches, whose vectors may be among these.
             for target in &self.plan.targets {
                 let vectors = known.entry(key(target)).or_default();
                 target

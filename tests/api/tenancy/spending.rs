@@ -173,6 +173,9 @@ async fn document_that_appears_during_the_call_gets_the_vector_of_its_patch() {
         drop(release);
     };
     assert_eq!(tokio::join!(patch, upsert).0.ok()["rows_patched"], 2);
+    let mut texts = provider.take_texts();
+    texts.sort();
+    assert_eq!(texts, ["late", "nine", "stored"], "each is paid once");
     assert_vectors_fit(&server).await;
 }
 
