@@ -143,7 +143,7 @@ impl Tenant {
     }
 
     async fn stored_bytes(&self) -> Result<u64> {
-        let stats = existing(self.engine().stats(self.name()).await)?;
+        let stats = existing(self.engine().estimated_stats(self.name()).await)?;
         Ok(stats.map_or(0, |stats| stats.stored_bytes()))
     }
 

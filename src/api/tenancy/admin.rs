@@ -263,7 +263,7 @@ impl Tenancy {
         }
         totals.is_partial = totals.namespaces > OPENED_NAMESPACES_MAX as u64;
         let mut sizes = stream::iter(ids_to_open)
-            .map(|id| async move { existing(self.engine.stats(&id).await) })
+            .map(|id| async move { existing(self.engine.estimated_stats(&id).await) })
             .buffer_unordered(OPEN_CONCURRENCY);
         while let Some(stats) = sizes.try_next().await? {
             totals.documents += stats.map_or(0, |stats| stats.footprint().rows);

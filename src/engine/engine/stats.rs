@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{Policy, State, pick};
 use crate::namespace::Compaction;
+use crate::namespace::SizeBasis;
 use crate::read::{self, RowCounts};
 use crate::types::quota::dimensions;
 use crate::types::{NamespaceName, limits};
@@ -19,14 +20,25 @@ const SAMPLED_BLOCKS_MAX: u64 = 16_384;
 
 impl Engine {
     /// Returns strongly consistent storage statistics. Errors: `NotFound`, `Unavailable`. Cancel safe.
-    #[boxed]
     pub async fn stats(&self, name: &NamespaceName) -> Result<Stats> {
+        self.stats_by(SizeBasis::Exact, name).await
+    }
+
+    /// Like [`Self::stats`], but reads no deleted row for its size, so the logical bytes are an estimate.
+    pub async fn estimated_stats(&self, name: &NamespaceName) -> Result<Stats> {
+        self.stats_by(SizeBasis::Estimate, name).await
+    }
+
+    #[boxed]
+    async fn stats_by(&self, basis: SizeBasis, name: &NamespaceName) -> Result<Stats> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let counts = read::count_rows(&namespace).await;
             let sizes = match &counts {
-                Ok(counts) => namespace.measure_for_stats(&counts.view).await,
-                Err(_) => None,
+                Ok(counts) if basis == SizeBasis::Exact => {
+                    namespace.measure_for_stats(&counts.view).await
+                }
+                _ => None,
             };
             let counts = self.shared.inspect_damage(counts);
             Attempt::from_outcome(namespace, counts.map(|counts| (counts, sizes)))

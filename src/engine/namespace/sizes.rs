@@ -37,9 +37,18 @@ pub(crate) enum SizeBasis {
     Exact,
 }
 
+/// The deletions that a measured set of rows leaves out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Deletions {
+    Flushed,
+    All,
+}
+
 /// The last measured rows of each segment, and their bytes. The next measurement reads only the difference.
 #[derive(Debug, Default)]
-pub(super) struct MeasuredSegments(Mutex<BTreeMap<SegmentId, (Arc<RowMask>, u64)>>);
+pub(super) struct MeasuredSegments(Mutex<BTreeMap<(SegmentId, Deletions), Measurement>>);
+
+type Measurement = (Arc<RowMask>, u64);
 
 impl Namespace {
     /// Returns the size of a view, as quotas count it. Its bytes are exact if a quota limits them. Cancel safe.
@@ -139,11 +148,11 @@ impl Namespace {
                     let weight = u128::from(segment.logical_bytes) * u128::from(n_live);
                     (weight / u128::from(segment.rows.max(1))) as u64
                 }
-                SizeBasis::Exact => self.measure(reader, mask).await?,
+                SizeBasis::Exact => self.measure(reader, mask, Deletions::All).await?,
             };
         }
         let mut measured = self.measured_segments.0.lock();
-        measured.retain(|id, _| view.state.segment(*id).is_some());
+        measured.retain(|(id, _), _| view.state.segment(*id).is_some());
         Ok((n_rows, n_bytes))
     }
 
@@ -156,8 +165,12 @@ impl Namespace {
                 mask.set(row as usize, false);
             }
             sizes.push(
-                self.measure(&self.shared.reader(segment), &Arc::new(mask))
-                    .await?,
+                self.measure(
+                    &self.shared.reader(segment),
+                    &Arc::new(mask),
+                    Deletions::Flushed,
+                )
+                .await?,
             );
         }
         Ok(sizes)
@@ -165,21 +178,29 @@ impl Namespace {
 
     /// The bytes of some rows of a segment, from the known set that differs least from them: all, none, or the last measured.
     #[boxed]
-    async fn measure(&self, reader: &SegmentReader, mask: &Arc<RowMask>) -> Result<u64> {
+    async fn measure(
+        &self,
+        reader: &SegmentReader,
+        mask: &Arc<RowMask>,
+        deletions: Deletions,
+    ) -> Result<u64> {
         let segment = reader.segment();
         if mask.count() == mask.len() {
             return Ok(segment.logical_bytes);
         }
-        let last = self.measured_segments.0.lock().get(&segment.id).cloned();
+        let last = [Deletions::Flushed, Deletions::All].map(|deletions| {
+            let measured = self.measured_segments.0.lock();
+            measured.get(&(segment.id, deletions)).cloned()
+        });
         let nearest_end = if 2 * mask.count() >= mask.len() {
             (Arc::new(RowMask::all(mask.len())), segment.logical_bytes)
         } else {
             (Arc::new(RowMask::none(mask.len())), 0)
         };
-        let changes = |(known, bytes): (Arc<RowMask>, u64)| {
+        let changes = |(known, bytes): Measurement| {
             (bytes, difference(mask, &known), difference(&known, mask))
         };
-        let (known_bytes, added, removed) = (last.map(changes).into_iter())
+        let (known_bytes, added, removed) = (last.into_iter().flatten().map(changes))
             .chain([changes(nearest_end)])
             .min_by_key(|(_, added, removed)| added.count() + removed.count())
             .expect("the chain ends with an item");
@@ -191,7 +212,7 @@ impl Namespace {
             .await
             .map_err(|error| with_segment_context(error, segment))?;
         let mut measured = self.measured_segments.0.lock();
-        measured.insert(segment.id, (Arc::clone(mask), bytes));
+        measured.insert((segment.id, deletions), (Arc::clone(mask), bytes));
         Ok(bytes)
     }
 }
