@@ -17,10 +17,15 @@ use tower::ServiceExt;
 
 use super::shape::FILES;
 use crate::error::Result;
+use crate::runtime::clock::sleep_ms;
 
 /// A request has only a name, and is outside the memory budget.
 const REQUEST_BYTES_MAX: usize = 4 << 10;
 
+/// Time between two looks at the status for a watcher, milliseconds. Models load without a signal.
+const WATCH_INTERVAL_MS: u64 = 200;
+
+#[derive(Clone)]
 struct Readiness(Service);
 
 impl Readiness {
@@ -33,7 +38,7 @@ impl Readiness {
         });
         if !name.is_empty() && !names.any(|known_name| name.rsplit_once('.') == Some(known_name)) {
             ServingStatus::ServiceUnknown
-        } else if self.0.is_ready() {
+        } else if self.0.is_ready() && self.0.check_models().is_ok() {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing
@@ -72,7 +77,21 @@ impl Health for Readiness {
             service.draining().await;
             ServingStatus::NotServing
         });
-        let statuses = stream::iter([self.status(&request.get_ref().service)]).chain(last_status);
+        let first_status = self.status(&request.get_ref().service);
+        let (readiness, name) = (self.clone(), request.into_inner().service);
+        let once_ready = stream::once(async move {
+            while first_status == ServingStatus::NotServing && readiness.0.is_ready() {
+                sleep_ms(WATCH_INTERVAL_MS).await;
+                if readiness.status(&name) == ServingStatus::Serving {
+                    return Some(ServingStatus::Serving);
+                }
+            }
+            None
+        });
+        let once_ready = once_ready.filter_map(std::future::ready);
+        let statuses = stream::iter([first_status])
+            .chain(once_ready)
+            .chain(last_status);
         Ok(statuses.map(response).map(Ok).boxed().into())
     }
 }

@@ -23,6 +23,7 @@ use tower::ServiceExt;
 
 use super::proto::DESCRIPTORS;
 use crate::error::Result;
+use crate::runtime::clock::within_ms;
 
 /// A request has only a name, and is outside the memory budget.
 const REQUEST_BYTES_MAX: usize = 4 << 10;
@@ -51,7 +52,10 @@ fn with_path(mut request: Request, path: &'static str) -> Request {
 
 /// Puts each question to the library's service in a call of its own, because that ends its stream at the first unknown name. The
 /// protocol asks for an `error_response`, after which the stream goes on.
-struct Reflection(&'static Router);
+struct Reflection {
+    library: &'static Router,
+    idle_timeout_ms: u64,
+}
 
 #[tonic::async_trait]
 impl ServerReflection for Reflection {
@@ -61,8 +65,14 @@ impl ServerReflection for Reflection {
         &self,
         request: tonic::Request<Streaming<ServerReflectionRequest>>,
     ) -> Result<tonic::Response<Self::ServerReflectionInfoStream>, Status> {
-        let library = self.0;
-        let questions = request.into_inner();
+        let (library, idle_timeout_ms) = (self.library, self.idle_timeout_ms);
+        // The connection takes a pending response for a running request, also while this waits for the client.
+        let questions = stream::unfold(request.into_inner(), move |mut questions| async move {
+            Some((
+                within_ms(idle_timeout_ms, questions.next()).await??,
+                questions,
+            ))
+        });
         let answers = questions.and_then(move |question| answer(library, question).map(Ok));
         Ok(answers.boxed().into())
     }
@@ -88,18 +98,29 @@ async fn answer(library: &Router, question: ServerReflectionRequest) -> ServerRe
         })
 }
 
-fn serve(library: &'static Router, request: Request) -> BoxFuture<'static, Result<Response>> {
-    ServerReflectionServer::new(Reflection(library))
-        .max_decoding_message_size(REQUEST_BYTES_MAX)
-        .oneshot(with_path(request, V1_PATH))
-        .map(|Ok(response)| Ok(response.map(Body::new)))
-        .boxed()
+fn serve(
+    library: &'static Router,
+    service: &Service,
+    request: Request,
+) -> BoxFuture<'static, Result<Response>> {
+    let idle_timeout_ms = service.settings().idle_timeout_ms;
+    ServerReflectionServer::new(Reflection {
+        library,
+        idle_timeout_ms,
+    })
+    .max_decoding_message_size(REQUEST_BYTES_MAX)
+    .oneshot(with_path(request, V1_PATH))
+    .map(|Ok(response)| Ok(response.map(Body::new)))
+    .boxed()
 }
 
-pub(super) fn serve_v1(_: Service, request: Request) -> BoxFuture<'static, Result<Response>> {
-    serve(&V1, request)
+pub(super) fn serve_v1(service: Service, request: Request) -> BoxFuture<'static, Result<Response>> {
+    serve(&V1, &service, request)
 }
 
-pub(super) fn serve_v1alpha(_: Service, request: Request) -> BoxFuture<'static, Result<Response>> {
-    serve(&V1ALPHA, request)
+pub(super) fn serve_v1alpha(
+    service: Service,
+    request: Request,
+) -> BoxFuture<'static, Result<Response>> {
+    serve(&V1ALPHA, &service, request)
 }

@@ -15,6 +15,9 @@ use elacsym::runtime::{ComputePool, SeededEntropy};
 use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use serde_json::{Value, json};
+use tonic_health::pb::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+};
 
 use super::mock::serve;
 use super::{nearest, numbers, rows, schema};
@@ -427,7 +430,22 @@ async fn server_is_not_ready_until_its_local_models_run() {
     )
     .await;
     rig.get("/livez").await;
+    let parts = crate::state_over(rig.engine.clone(), &elacsym::config::Settings::default());
+    let grpc = elacsym::grpc::router(elacsym_api::Service::new(parts));
+    let watch = HealthClient::new(grpc)
+        .watch(HealthCheckRequest::default())
+        .await;
+    let mut watch = watch.expect("a stream").into_inner();
+    let mut next_status = async || {
+        watch
+            .message()
+            .await
+            .expect("a message")
+            .map(|message| message.status())
+    };
+    assert_eq!(next_status().await, Some(ServingStatus::NotServing));
     in_folder(folder.path(), &files(graph(&TABLE, 2)));
+    assert_eq!(next_status().await, Some(ServingStatus::Serving));
     assert_includes(
         &health_once("ready").await,
         json!({"ready": true, "status": "OK"}),

@@ -14,6 +14,7 @@ use futures::{StreamExt, stream};
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
@@ -117,6 +118,19 @@ async fn stream_that_is_not_read_is_closed() {
         assert_eq!(dropped.recv().await, None);
     })
     .await;
+}
+
+#[tokio::test]
+async fn reflection_ends_a_stream_that_asks_nothing() {
+    let mut settings = Settings::default();
+    settings.server.idle_timeout_ms = IDLE_MS;
+    let parts = crate::state_over(crate::engine::engine().await, &settings);
+    let router = elacsym::grpc::router(elacsym_api::Service::new(parts));
+    let mut client = ServerReflectionClient::new(router);
+    let answers = client.server_reflection_info(stream::pending()).await;
+    let mut answers = answers.expect("a stream").into_inner();
+    let end = within_ms(PATIENCE_MS, answers.message()).await;
+    assert_eq!(end.expect("an end").expect("no error"), None);
 }
 
 #[tokio::test]
