@@ -121,8 +121,9 @@ impl<'a> Matcher<'a> {
         let mut paired = BTreeSet::new();
         let mut candidates = Vec::from_iter(bases);
         candidates.retain(|(source, _)| !new_files.contains_key(*source));
-        // Of a file's several sources, the shortest stays.
-        candidates.sort_by_key(|(source, _)| source.len());
+        // Of a file's several sources, the shortest that is no link stays.
+        let is_link = |source: &str, base: &Path| base.join(from_text(source)).is_symlink();
+        candidates.sort_by_cached_key(|(source, base)| (is_link(source, base), source.len()));
         for (source, base) in &candidates {
             let path = base.join(from_text(source));
             match self.typed_paths.get(&real_path(&path)) {
