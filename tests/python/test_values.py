@@ -230,6 +230,19 @@ def test_dates_in_the_rows_of_a_load_are_datetimes(ns, n_without, nested):
     assert ns.load(rows, nested=nested, idempotency_key="once", **options).rows_repeated == n_without + 2
 
 
+def test_long_text_after_the_first_date_of_a_load_is_stored(ns):
+    rows = [{"id": id, "body": "short"} for id in range(300)]
+    rows += [{"id": 300, "at": DAY}, {"id": 301, "body": "long " * 1000}]
+    assert ns.load(rows).rows_upserted == 302
+    assert ns.schema()["body"].filterable is False
+
+
+def test_underscore_id_beside_an_id_can_be_excluded(ns):
+    data = {"id": [0, 1], "_id": [object(), object()]}
+    for table in (data, pd.DataFrame(data)):
+        assert (ns.load(table, exclude="_id").rows_upserted, list(ns.schema())) == (2, ["id"])
+
+
 @pytest.mark.parametrize("kind", ["string", "datetime"])
 def test_dates_in_rows_leave_an_existing_attribute_as_it_is(ns, kind):
     ns.write(upsert_rows=[{"id": 1}], schema={"at": {"type": kind, "filterable": False}})

@@ -7,8 +7,8 @@ import decimal
 import enum
 import itertools
 import uuid
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Self
 
 from ._values import is_instance, is_missing, to_json, to_plain
@@ -54,6 +54,10 @@ class Declarations:
     def attribute(self, path: str) -> str:
         head, dot, rest = path.partition(".")
         return self.renamed.get(path) or self.renamed.get(head, head) + dot + rest
+
+    def for_columns(self, names: Iterable[str]) -> Self:
+        """Beside a column `id`, one named `_id` is like any other."""
+        return replace(self, id="id") if not self.id and any(str(name).lower() == "id" for name in names) else self
 
     def is_id(self, path: str) -> bool:
         return path.lower() in ((self.id.lower(),) if self.id else ("id", "_id"))

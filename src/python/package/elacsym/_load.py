@@ -122,14 +122,19 @@ def files(data: Any, options: Mapping[str, Any]) -> Iterator[File]:
             yield File("ndjson", (frame[1:] for frame in frames), types=types)
 
 
+def stored_schema(native: _native.Database, namespace: str) -> Any:
+    """Returns `None` if the namespace does not exist."""
+    try:
+        return _requests.call(native, "GET", f"/v1/namespaces/{_requests.escape(namespace)}/schema")
+    except NotFoundError:
+        return None
+
+
 def with_types(native: _native.Database, namespace: str, schema: Any, types: Mapping[str, str]) -> Any:
     """Adds types to the declared ones, except where the namespace has another."""
     if not types or not isinstance(schema, Mapping | None):
         return schema
-    try:
-        existing = _requests.call(native, "GET", f"/v1/namespaces/{_requests.escape(namespace)}/schema")
-    except NotFoundError:
-        existing = {}
+    existing = stored_schema(native, namespace) or {}
     fitting = {name: kind for name, kind in types.items() if existing.get(name, {}).get("type", kind) == kind}
     return {**fitting, **(schema or {})} or None
 
@@ -152,6 +157,7 @@ def load(
 ) -> dict[str, Any]:
     """Imports data, and returns the report."""
     reports, n_rows, n_bytes, total = [], 0, 0, total_rows(data)
+    is_new = stored_schema(native, namespace) is None
     with ProgressLine(progress) as line:
 
         def count(frame_bytes: int, frame_rows: int) -> None:
@@ -166,6 +172,8 @@ def load(
                 "format": options.get("format") or file.format,
                 "row_offset": (options.get("row_offset") or 0) + n_earlier_rows,
                 "schema": with_types(native, namespace, options.get("schema"), file.types),
+                # The attributes that an earlier upload of this load has made are as new as this one's.
+                "long_text": options.get("long_text") or ("unfilter" if index and is_new else None),
             }
             file_key = f"{key}.{index}" if key and index else key
             upload = native.load(namespace, to_parameters({**options, **file_options}), file.compression, file_key)

@@ -43,9 +43,11 @@ def batches(data: Any, declarations: Declarations, first_id: int = 0) -> Iterato
 
         data = {"id": numpy.arange(first_id, first_id + len(data), dtype="uint64"), "vector": data}
     if isinstance(data, Mapping):
-        yield from column_batches(data, declarations)
+        yield from column_batches(data, declarations.for_columns(data))
     elif is_instance(data, "pandas", "DataFrame"):
-        columns = {name: to_arrow(name, column, declarations) for name, column in frame_columns(data).items()}
+        columns = frame_columns(data)
+        declarations = declarations.for_columns(columns)
+        columns = {name: to_arrow(name, column, declarations) for name, column in columns.items()}
         yield from pyarrow.table(columns).to_batches()
     elif is_instance(data, "pyarrow.dataset", "Dataset"):
         yield from data.to_batches()
