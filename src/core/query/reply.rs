@@ -236,6 +236,29 @@ pub enum SubqueryResult {
 }
 
 impl SubqueryResult {
+    /// Approximate memory usage in bytes.
+    #[doc(hidden)]
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Rows(rows) => rows.iter().map(Row::memory_bytes).sum(),
+            Self::Groups { groups, .. } => {
+                let bytes = |group: &Group| {
+                    size_of::<Group>() + size_of_val(&group.totals[..]) + values_bytes(&group.key)
+                };
+                groups.iter().map(bytes).sum()
+            }
+            Self::Recall(report) => {
+                let nearest = report
+                    .truth
+                    .iter()
+                    .flatten()
+                    .flat_map(|truth| &truth.nearest);
+                nearest.map(Row::memory_bytes).sum()
+            }
+            Self::Totals(_) | Self::Plan(_) => 0,
+        }
+    }
+
     /// The first ungrouped aggregate as a count; 0 for other kinds of result.
     pub fn count(&self) -> u64 {
         match self {
@@ -263,6 +286,20 @@ pub struct SearchReport {
 }
 
 impl SearchReport {
+    /// Approximate memory usage in bytes.
+    #[doc(hidden)]
+    pub fn memory_bytes(&self) -> usize {
+        let facets = self.facets.iter().flat_map(|counts| &counts.facets);
+        let values = facets
+            .flat_map(|facet| &facet.values)
+            .map(|(value, _)| value);
+        values_bytes(values)
+            + self
+                .interpretation
+                .as_ref()
+                .map_or(0, |search| 2 * search.query.len())
+    }
+
     /// The report of a list that combines the results of several subqueries; `None` if they have none.
     pub fn combine(reports: Vec<Self>) -> Option<Self> {
         reports
@@ -298,35 +335,8 @@ pub struct QueryResponse {
 impl QueryResponse {
     /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
-        let results = self.found.iter().map(|result| match result {
-            SubqueryResult::Rows(rows) => rows.iter().map(Row::memory_bytes).sum(),
-            SubqueryResult::Groups { groups, .. } => {
-                let bytes = |group: &Group| {
-                    size_of::<Group>() + size_of_val(&group.totals[..]) + values_bytes(&group.key)
-                };
-                groups.iter().map(bytes).sum()
-            }
-            SubqueryResult::Recall(report) => {
-                let nearest = report
-                    .truth
-                    .iter()
-                    .flatten()
-                    .flat_map(|truth| &truth.nearest);
-                nearest.map(Row::memory_bytes).sum()
-            }
-            SubqueryResult::Totals(_) | SubqueryResult::Plan(_) => 0,
-        });
-        let reports = self.reports.iter().map(|report| {
-            let facets = report.facets.iter().flat_map(|counts| &counts.facets);
-            let values = facets
-                .flat_map(|facet| &facet.values)
-                .map(|(value, _)| value);
-            values_bytes(values)
-                + report
-                    .interpretation
-                    .as_ref()
-                    .map_or(0, |search| 2 * search.query.len())
-        });
+        let results = self.found.iter().map(SubqueryResult::memory_bytes);
+        let reports = self.reports.iter().map(SearchReport::memory_bytes);
         let nesting = self
             .nesting
             .0

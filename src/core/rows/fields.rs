@@ -111,3 +111,13 @@ pub fn of_fields(schema: &NamespaceSchema, documents: &[(&DocId, &Fields)]) -> R
     RecordBatch::try_new(layout::arrow_schema(schema), columns)
         .map_err(|error| Error::internal("cannot build rows of documents").with_source(error))
 }
+
+/// Parses `a1 b2` as the attributes a = 1 and b = 2, and `-` as no document.
+#[cfg(test)]
+pub(super) fn parse_version(text: &str) -> Option<Fields> {
+    let field = |word: &str| {
+        let (name, value) = word.split_at(word.len() - 1);
+        (name.into(), Value::String(value.into()))
+    };
+    (text != "-").then(|| text.split_whitespace().map(field).collect())
+}

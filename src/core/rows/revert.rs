@@ -128,17 +128,8 @@ fn is_restore(before: &Fields, after: &Fields, derived: &DerivedVectors) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Value;
+    use crate::rows::fields::parse_version as version;
     use crate::types::nesting::Container;
-
-    /// Parses `a1 b2` as the attributes a = 1 and b = 2, and `-` as no document.
-    fn version(text: &str) -> Option<Fields> {
-        let field = |word: &str| {
-            let (name, value) = word.split_at(word.len() - 1);
-            (name.into(), Value::String(value.into()))
-        };
-        (text != "-").then(|| text.split_whitespace().map(field).collect())
-    }
 
     #[test]
     fn revert_undoes_the_chosen_writes_and_keeps_changes_by_other_writes() {

@@ -366,16 +366,8 @@ fn mismatch(subject: &str, ours: impl std::fmt::Display, theirs: impl std::fmt::
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rows::fields::parse_version as version;
     use crate::types::{IdKind, ScalarType};
-
-    /// Parses `a1 b2` as the attributes a = 1 and b = 2, and `-` as no document.
-    fn version(text: &str) -> Option<Fields> {
-        let field = |word: &str| {
-            let (name, value) = word.split_at(word.len() - 1);
-            (name.into(), Value::String(value.into()))
-        };
-        (text != "-").then(|| text.split_whitespace().map(field).collect())
-    }
 
     #[test]
     fn three_way_merge_conflicts_only_if_both_sides_changed_differently() {

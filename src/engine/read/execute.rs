@@ -15,7 +15,7 @@ use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::namespace::Namespace;
 use crate::query::facets::{self, Facet, FacetCounts};
-use crate::query::reply::{QueryResponse, Row, SearchReport, SubqueryResult};
+use crate::query::reply::{Row, SearchReport, SubqueryResult};
 use crate::query::request::{Query, QueryRequest, Subquery};
 use crate::query::{self, late_interaction, search::SearchQuery};
 use crate::telemetry::Span;
@@ -37,17 +37,10 @@ struct ResultSize {
 impl ResultSize {
     /// Counts a result. Errors: `TooLarge`.
     fn admit(&mut self, output: ReportedOutput) -> Result<ReportedOutput> {
-        let output = output.map(|(result, report)| {
-            let mut response = QueryResponse {
-                found: vec![result],
-                reports: vec![report],
-                ..QueryResponse::default()
-            };
-            let bytes = response.memory_bytes();
-            self.total_bytes += bytes;
-            self.largest_bytes = self.largest_bytes.max(bytes);
-            (response.found.remove(0), response.reports.remove(0))
-        });
+        let (result, report) = &output.result;
+        let bytes = (result.memory_bytes() + report.memory_bytes()) as u64;
+        self.total_bytes += bytes;
+        self.largest_bytes = self.largest_bytes.max(bytes);
         let further_bytes = self.total_bytes - self.largest_bytes;
         if further_bytes > FURTHER_RESULT_BYTES_MAX {
             let message = format!(

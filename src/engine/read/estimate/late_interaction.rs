@@ -36,8 +36,10 @@ fn list_bytes(view: &View, attribute: AttrId) -> f64 {
         let offsets = lists.value_offsets();
         Some(f64::from(offsets.last()? - offsets.first()?))
     });
-    let in_segments = view.state.segments.iter().map(|segment| {
-        segment.logical_bytes as f64 * segment.live_rows() as f64 / segment.rows.max(1) as f64
-    });
+    let in_segments = view
+        .state
+        .segments
+        .iter()
+        .map(|segment| segment.live_bytes() as f64);
     in_tail.chain(in_segments).sum()
 }
