@@ -13,6 +13,7 @@ It needs Linux, numpy, pyarrow and the peers' packages, and for the remote store
 | `server`, `loading` | Elacsym over HTTP, and the ways to give it rows |
 | `datasets` | vectors, queries and exact neighbours |
 | `processes` | CPU, memory and idleness, seen from the outside |
+| `arguments` | types of command-line arguments |
 
-The scripts in `benches/peers/` use the lower modules too.
+The scripts in `benches/peers/` and `benches/application/` use the lower modules too.
 """

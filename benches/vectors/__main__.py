@@ -12,31 +12,18 @@ import shutil
 import signal
 import sys
 import tempfile
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
 from . import datasets, remote
+from .arguments import names, pair
 from .peers import PEERS, Library, Peer
 from .report import LEGEND, build_table, query_table
 from .states import BASE, OPTIONAL_STATES, STATES, Options, Run
 from .yardstick import Yardstick
 
 ROTATED_DIMENSIONS = 1536
-
-
-def names(known: Collection[str], text: str) -> list[str]:
-    given = [name for name in text.split(",") if name]
-    if unknown := [name for name in given if name not in known]:
-        raise argparse.ArgumentTypeError(f"expected some of {','.join(known)}, found {','.join(unknown)}")
-    return given
-
-
-def pair(text: str) -> tuple[str, str]:
-    name, _, value = text.partition("=")
-    if not name or not value:
-        raise argparse.ArgumentTypeError(f"expected a name, '=' and a value, found '{text}'")
-    return name, value
 
 
 def parse() -> argparse.Namespace:

@@ -27,11 +27,11 @@ def batch_of(base: Vectors, attributes: Mapping[str, Integers], start: int, end:
     return {"id": np.arange(start, end), "vector": base[start:end], **columns}
 
 
-def written(batch: Batch, metric: str) -> bytes:
+def written(batch: Batch, metric: str, schema: Mapping[str, object] | None = None) -> bytes:
     """Encodes the body of an ordinary write."""
     body = {
         "distance_metric": metric,
-        "schema": {"vector": {"type": f"[{batch['vector'].shape[1]}]f32", "ann": True}},
+        "schema": {"vector": {"type": f"[{batch['vector'].shape[1]}]f32", "ann": True}, **(schema or {})},
         "upsert_columns": {name: values.tolist() for name, values in batch.items() if name != "vector"},
     }
     # Base64 needs no escapes: to have them looked for takes longer than to encode.

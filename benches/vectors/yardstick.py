@@ -6,8 +6,9 @@ recall take turns with the fixed one, which gives the factor between their costs
 """
 
 import statistics
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from .datasets import K, Queries
 from .peers import Peer
@@ -59,23 +60,33 @@ class Yardstick:
         return self.factors[kind, setting]
 
     def around(self, kind: str, recall: float) -> list[int]:
-        """Finds the settings just below and above a recall, or else the nearest one."""
-        below: list[int] = []
-        flat = 0
-        for setting in self.peer.library.settings:
-            if self.recall(kind, setting) >= recall:
-                return [*below, setting]
-            if not below or self.recall(kind, setting) > self.recall(kind, below[0]):
-                below, flat = [setting], 0
-            elif (flat := flat + 1) == FLAT_STEPS:
-                break
-        return below
+        return settings_around(self.peer.library.settings, partial(self.recall, kind), recall)
 
     def match(self, kind: str, recall: float) -> Match:
         settings = self.around(kind, recall)
         name = self.peer.library.knob.format(" to ".join(map(str, settings)))
         if len(settings) == 1:
             return Match(self.factor(kind, settings[0]), self.recall(kind, settings[0]), False, name)
-        (low, cheap), (high, dear) = ((self.recall(kind, one), self.factor(kind, one)) for one in settings)
-        # Cost grows ever faster with recall, so a line between the costs themselves would overprice the peer.
-        return Match(cheap * (dear / cheap) ** ((recall - low) / (high - low)), recall, True, name)
+        below, above = ((self.recall(kind, one), self.factor(kind, one)) for one in settings)
+        return Match(cost_between(below, above, recall), recall, True, name)
+
+
+def settings_around(settings: Sequence[int], recall_at: Callable[[int], float], recall: float) -> list[int]:
+    """Finds the settings just below and above a recall, or else the nearest one."""
+    below: list[int] = []
+    best, flat = 0.0, 0
+    for setting in settings:
+        if (reached := recall_at(setting)) >= recall:
+            return [*below, setting]
+        if not below or reached > best:
+            below, best, flat = [setting], reached, 0
+        elif (flat := flat + 1) == FLAT_STEPS:
+            break
+    return below
+
+
+def cost_between(below: tuple[float, float], above: tuple[float, float], recall: float) -> float:
+    """Estimates the cost at a recall from two pairs of recall and cost."""
+    (low, cheap), (high, dear) = below, above
+    # Cost grows ever faster with recall, so a line between the costs themselves would overprice the peer.
+    return float(cheap * (dear / cheap) ** ((recall - low) / (high - low)))
