@@ -37,6 +37,21 @@ fn done(dir: &Path, arguments: &[&str]) -> String {
 }
 
 #[test]
+fn import_leaves_few_rows_in_the_log_and_many_in_a_segment() {
+    for (n_rows, n_unflushed) in [(10, 10), (3_000, 0)] {
+        let line = |id| format!("{}\n", json!({"id": id, "text": "word ".repeat(400)}));
+        let dir = files::folder(&[(
+            "a.ndjson",
+            String::from_iter((0..n_rows).map(line)).as_bytes(),
+        )]);
+        done(dir.path(), &["import", "-n", "t", "a.ndjson"]);
+        let stats: Value =
+            serde_json::from_str(&done(dir.path(), &["ns", "stats", "t"])).expect("JSON");
+        assert_eq!(stats["stats"]["tail"]["rows"], n_unflushed, "{stats}");
+    }
+}
+
+#[test]
 fn export_then_import_reproduces_the_same_documents() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();

@@ -165,6 +165,21 @@ impl Engine {
         self.drain();
         self.shared.tasks.join_all().await;
     }
+
+    /// Flushes the large tails that this node has written to, so that the next one need not load them. Call it after
+    /// [`Self::finish`].
+    #[boxed]
+    pub(crate) async fn flush_large_tails(&self) {
+        /// No flush starts later: the rest of a shutdown must fit its grace period too.
+        const START_WITHIN_MS: u64 = 5_000;
+        let deadline_ms = self.shared.clock.monotonic_ms() + START_WITHIN_MS;
+        for namespace in self.catalog.open_namespaces() {
+            if self.shared.clock.monotonic_ms() <= deadline_ms {
+                crate::maintain::flush_at_exit(&namespace).await;
+            }
+        }
+        self.shared.tasks.join_all().await;
+    }
 }
 
 /// Converts the failure of a read that follows a commit in one request. `Unavailable` would tell the caller that nothing changed.

@@ -21,7 +21,7 @@ use crate::lsm::Entry;
 use crate::lsm::entry::ClaimKind;
 use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, Flusher, Namespace, View};
 use crate::runtime::FailPoint;
-use crate::runtime::clock::sleep_ms;
+use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::StoreKind;
 use crate::telemetry::Span;
 use crate::types::{WalSeq, limits};
@@ -33,6 +33,10 @@ const STATUS_FLUSH_DELAY_MS: u64 = 2_000;
 /// Minimum gap between such a flush and the previous one, in milliseconds. Otherwise a polling client would cause one
 /// segment per write.
 const STATUS_FLUSH_INTERVAL_MS: u64 = 30_000;
+/// Time without a commit after which a large tail is flushed, in milliseconds.
+const PAUSE_MS: u64 = 10_000;
+/// A tail is large from this part of the size that forces a flush. A smaller one costs its readers less than a flush costs.
+const LARGE_TAIL_DIVISOR: u64 = 16;
 /// Maximum rebases of a flush onto concurrent merges. Each costs a slot but uploads no rows again.
 const REBASES_MAX: u32 = 8;
 
@@ -45,7 +49,7 @@ pub enum FlushOutcome {
     Nothing(WalSeq),
 }
 
-/// Starts a flush if the tail is large enough, and otherwise schedules an age-based one.
+/// Starts a flush if the tail is large enough, and otherwise schedules one by its age or for a pause.
 pub(super) fn consider_flush(namespace: &Arc<Namespace>, view: &View) {
     if view.seq == view.state.flushed_seq || namespace.shared.shutdown.is_triggered() {
         return;
@@ -61,6 +65,55 @@ pub(super) fn consider_flush(namespace: &Arc<Namespace>, view: &View) {
         flush_soon(namespace);
     } else if view.tail.is_touched() {
         flush_by_age(namespace);
+        if has_large_tail(namespace, view) {
+            flush_at_pause(namespace);
+        }
+    }
+}
+
+fn has_large_tail(namespace: &Namespace, view: &View) -> bool {
+    view.tail.memory_bytes >= namespace.shared.options.flush_bytes / LARGE_TAIL_DIVISOR
+}
+
+/// Schedules a flush for when the log has stood still for a while, unless one is pending.
+fn flush_at_pause(namespace: &Arc<Namespace>) {
+    if namespace
+        .flusher
+        .has_pause_timer
+        .swap(true, Ordering::AcqRel)
+    {
+        return;
+    }
+    let (handle, mut seq) = (Arc::downgrade(namespace), namespace.view().seq);
+    let shutdown = namespace.shared.shutdown.clone();
+    namespace.shared.tasks.spawn(async move {
+        while within_ms(PAUSE_MS, shutdown.triggered()).await.is_none()
+            && let Some(namespace) = handle.upgrade()
+        {
+            let view = namespace.view();
+            if std::mem::replace(&mut seq, view.seq) == view.seq {
+                namespace
+                    .flusher
+                    .has_pause_timer
+                    .store(false, Ordering::Release);
+                // Again, for a commit that found the timer still running.
+                if has_large_tail(&namespace, &namespace.view()) {
+                    flush_soon(&namespace);
+                }
+                return;
+            }
+        }
+    });
+}
+
+/// Flushes a large tail that this node has written to, as the node stops. A failure leaves the rows in the log.
+pub(crate) async fn flush_at_exit(namespace: &Arc<Namespace>) {
+    let flusher = &namespace.flusher;
+    let is_waiting = [&flusher.has_pause_timer, &flusher.is_requested]
+        .iter()
+        .any(|flag| flag.load(Ordering::Acquire));
+    if is_waiting && has_large_tail(namespace, &namespace.view()) {
+        drop(flush_unless_running(namespace).await);
     }
 }
 

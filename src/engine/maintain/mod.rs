@@ -42,7 +42,7 @@ pub(crate) use self::compact::{CompactionPause, compact, pause_compactions, rewr
 pub(crate) use self::delete::delete_objects;
 pub use self::flush::FlushOutcome;
 pub(crate) use self::flush::{
-    flush, flush_and_hold, flush_for_status_poll, flush_soon, flush_unless_running,
+    flush, flush_and_hold, flush_at_exit, flush_for_status_poll, flush_soon, flush_unless_running,
 };
 pub(crate) use self::manifests::{create_manifest, list_manifests, put_manifest};
 pub(crate) use self::snapshot::{

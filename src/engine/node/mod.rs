@@ -101,10 +101,11 @@ impl Node {
         &self.world
     }
 
-    /// Waits for the engine's work, then for the last dirty hint, then for the writes to the disk cache.
+    /// Waits for the engine's work and flushes large tails, then waits for the last dirty hint and the writes to the disk cache.
     #[boxed]
     pub async fn finish(&self) {
         self.engine.finish().await;
+        self.engine.flush_large_tails().await;
         if let Some(background) = &self.background {
             background.finish().await;
         }

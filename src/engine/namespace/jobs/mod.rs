@@ -28,6 +28,8 @@ pub(crate) struct Flusher {
     pub(crate) is_requested: AtomicBool,
     /// Whether an age-based flush is scheduled.
     pub(crate) has_age_timer: AtomicBool,
+    /// Whether this node has written to a large tail, and waits for the writes to pause.
+    pub(crate) has_pause_timer: AtomicBool,
     /// Whether an index status request has scheduled a flush.
     pub(crate) has_status_timer: AtomicBool,
     /// End of the last flush, in monotonic milliseconds. 0 before the first.
