@@ -7,9 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::stream::{self, StreamExt};
 use roaring::RoaringBitmap;
 use tokio::sync::Mutex;
 
+use super::SEGMENT_CONCURRENCY;
 use super::handle::Namespace;
 use super::lost::with_segment_context;
 use super::view::View;
@@ -272,9 +274,13 @@ impl DeleteCache {
             return Ok(());
         }
         let (ids, seqs): (Vec<DocId>, Vec<WalSeq>) = first_touch.into_iter().unzip();
-        for reader in segments {
+        let lookups: Vec<_> = segments.iter().map(|reader| reader.find(&ids)).collect();
+        let concurrency = (LOOKUP_BATCH_IDS / ids.len()).clamp(1, SEGMENT_CONCURRENCY);
+        let mut lookups = stream::iter(lookups)
+            .buffered(concurrency)
+            .zip(stream::iter(segments));
+        while let Some((rows, reader)) = lookups.next().await {
             let segment = reader.segment();
-            let rows = reader.find(&ids).await;
             let rows = rows.map_err(|error| with_segment_context(error, segment))?;
             let deletes = rows
                 .into_iter()

@@ -14,6 +14,8 @@ use crate::types::{SlotName, WalSeq};
 /// Slots after which a remote log is read in growing windows. One at a time, a reader might never catch up with a busy writer.
 const READ_AHEAD_AFTER_SLOTS: usize = 3;
 const READ_AHEAD_SLOTS_MAX: u64 = 64;
+/// The same for a log that is being opened, and its first window. Its slots may be those of an hour, and a query waits for them.
+const OPENING_READ_AHEAD: (usize, u64) = (2, 32);
 
 /// The outcome of catching up.
 #[derive(Debug)]
@@ -34,7 +36,7 @@ pub enum AdvanceOutcome {
 impl Wal {
     /// Advances `state` to the end of the log. `proof` must belong to it or to an earlier state. Costs one GET per slot
     /// applied, one for the first missing slot, and one for the anchor unless the proof is fresh by the store's clock. Reading
-    /// ahead adds up to twice as many that find nothing.
+    /// ahead adds up to twice as many that find nothing, or a first window.
     ///
     /// Errors: `Unavailable`; `Corrupted` naming a corrupt slot, which is never skipped. Cancel safe: nothing changes.
     pub async fn advance(&self, state: State, proof: Proof) -> Result<AdvanceOutcome> {
@@ -76,10 +78,14 @@ impl Wal {
         let mut missing_date = None;
         let mut rejection = None;
         let mut read_ahead = BTreeMap::new();
+        let (n_single_slots, window_min) = match proof == Proof::default() {
+            true => OPENING_READ_AHEAD,
+            false => (READ_AHEAD_AFTER_SLOTS, 1),
+        };
         let window = |advance: &Advance, n_adopted: usize| match self.bucket.kind() {
-            StoreKind::Http if n_adopted >= READ_AHEAD_AFTER_SLOTS => {
+            StoreKind::Http if n_adopted >= n_single_slots => {
                 (until_seq.0 - advance.tentative().seq.0)
-                    .min(2 * n_adopted as u64)
+                    .min(window_min.max(2 * n_adopted as u64))
                     .min(READ_AHEAD_SLOTS_MAX) as u32
             }
             _ => 1,
@@ -104,7 +110,7 @@ impl Wal {
                     ReadSlot::Missing { store_date } => {
                         missing_date = store_date;
                         // In a window, earlier slots may have been read after this one, so its date proves nothing about them.
-                        let was_read_last = adopted_slots.len() < READ_AHEAD_AFTER_SLOTS
+                        let was_read_last = adopted_slots.len() < n_single_slots
                             || self.bucket.kind() != StoreKind::Http;
                         let is_fresh = was_read_last && self.is_fresh(proof, store_date);
                         advance.step(AdvanceEvent::Missing { fresh: is_fresh })
