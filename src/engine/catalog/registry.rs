@@ -298,10 +298,12 @@ impl Catalog {
         let Hint { namespace, state } = hint?;
         let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(namespace));
         let prefetch_segments = async {
-            if let Some(prefetch) = &prefetch
+            if let Some(prefetch) = prefetch
                 && shared.bucket.kind() == StoreKind::Http
             {
-                shared.open_segments(&state, prefetch).await;
+                shared
+                    .open_segments(&state, &prefetch.among(&state.segments))
+                    .await;
             }
         };
         let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), prefetch_segments);

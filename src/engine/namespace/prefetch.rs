@@ -1,5 +1,7 @@
 //! Chooses what a query fetches from a remote store while its namespace is being opened. Pure.
 
+use std::sync::Arc;
+
 use crate::filter::{self, BoundFilter};
 use crate::index::{self, IndexCoverage};
 use crate::lsm::Segment;
@@ -8,6 +10,10 @@ use crate::types::{AttrId, NamespaceSchema};
 
 /// A vector index is probed if at least one of its rows in this many matches. With fewer, a search scans most of its leaves.
 pub(crate) const PROBED_SELECTIVITY_DIVISOR: u64 = 40;
+
+/// Bytes that a query fetches with the footers of all segments, for attribute indexes and terms of which it needs a small part.
+/// More take longer than the round trips that they save.
+const GUESSED_BYTES_MAX: u64 = 5 << 19;
 
 /// The indexes that a request will read first.
 #[derive(Debug, Default)]
@@ -40,6 +46,14 @@ impl Prefetch {
             }
         }
         prefetch
+    }
+
+    /// Leaves out what is too large to fetch on a guess from these segments.
+    #[must_use]
+    pub(crate) fn among(mut self, segments: &[Arc<Segment>]) -> Self {
+        let leads = segments.iter().map(|segment| segment.footer.lead);
+        self.reads_attributes &= leads.sum::<u64>() <= GUESSED_BYTES_MAX;
+        self
     }
 
     /// Whether the bytes before a segment's footer are of use: its attribute indexes and its own clusters. A broad filter needs
