@@ -5,8 +5,9 @@
 //! correction does not depend on where rows are stored.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::variants::letter_bits;
 use crate::text::{Analyzer, analyze_query, is_unspaced};
 use crate::types::Analysis;
 
@@ -111,14 +112,21 @@ impl Word {
     /// A test of whether a dictionary term is close enough to `term`.
     pub fn is_near(&self, term: &Term) -> impl Fn(&str) -> bool + Clone + Send + Sync + 'static {
         let (token, max_edits) = (term.token.clone(), self.edits_max());
-        let n_letters = token.chars().count();
+        let (n_letters, letters) = (token.chars().count(), letter_bits(&token));
         move |other| {
-            other.chars().count().abs_diff(n_letters) <= max_edits
+            // Each letter that only one of them has takes an edit.
+            let other_letters = letter_bits(other);
+            (letters & !other_letters)
+                .count_ones()
+                .max((other_letters & !letters).count_ones()) as usize
+                <= max_edits
+                && other.chars().count().abs_diff(n_letters) <= max_edits
                 && strsim::osa_distance(&token, other) <= max_edits
         }
     }
 
-    /// Lists the candidates for `term`, ascending by token. `similar` are the dictionary's terms that pass [`Self::is_near`].
+    /// Lists the candidates for `term`, ascending by token. `similar` are the dictionary's terms that have its initial and pass
+    /// [`Self::is_near`].
     pub fn candidates(&self, term: &Term, similar: Vec<Box<str>>) -> Vec<Candidate> {
         let mut candidates = Vec::new();
         let mut analyzer = Analyzer::new(&term.analysis);
@@ -127,13 +135,18 @@ impl Word {
         } else {
             self.text.to_lowercase()
         };
+        let (initial, is_near) = (term.initial(), self.is_near(term));
+        let stored_terms: BTreeSet<&str> = similar.iter().map(AsRef::as_ref).collect();
         for text in one_edit_away(&typed_text) {
             analyzer.each_token(&text, &mut |token| {
-                candidates.push(Candidate {
-                    token: token.into(),
-                    text: text.clone(),
-                    edits: 1,
-                })
+                // The scan would have found the others, and each candidate costs a lookup.
+                if !token.starts_with(&initial) || stored_terms.contains(token) || !is_near(token) {
+                    candidates.push(Candidate {
+                        token: token.into(),
+                        text: text.clone(),
+                        edits: 1,
+                    });
+                }
             });
         }
         let to_candidate = |token: Box<str>, edits: usize| Candidate {

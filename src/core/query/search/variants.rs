@@ -35,6 +35,9 @@ pub struct TypedWord {
     /// The parts joined, and the term of that.
     key: String,
     key_term: Option<Box<str>>,
+    /// The beginning that both share, and its letters.
+    head: String,
+    head_letters: u64,
     /// The word written together with the one before it and the one after it.
     compounds: Vec<Compound>,
 }
@@ -100,10 +103,15 @@ impl TypedWord {
         if is_prefix {
             terms.prefix = analyze_query(&analysis, &[text], true).prefix;
         }
+        let key_term = only_term(&analysis, &key);
+        let pairs = key.chars().zip(key_term.as_deref().unwrap_or(&key).chars());
+        let head: String = pairs.take_while(|(a, b)| a == b).map(|(a, _)| a).collect();
         (!key.is_empty() && !terms.is_empty()).then(|| Self {
             text: text.to_owned(),
             attribute: attribute.to_owned(),
-            key_term: only_term(&analysis, &key),
+            key_term,
+            head_letters: letter_bits(&head),
+            head,
             compounds: compounds.to_vec(),
             terms,
             analysis,
@@ -216,7 +224,7 @@ impl TypedWord {
     /// The query for a stored term, if it writes this word or holds it as a part.
     fn as_variant(&self, term: &str) -> Option<QueryTokens> {
         let folded = fold(term);
-        if !self.may_be_in(&folded) {
+        if !self.may_be_in(&folded, letter_bits(&folded)) {
             return None;
         }
         if self.is_prefix()
@@ -249,10 +257,12 @@ impl TypedWord {
 
     /// Whether a folded term is the stem of one that ends with this word: `ann.lee` is stored as `ann.le`, but `lee` as it is.
     fn ends_stem(&self, folded_term: &str) -> bool {
+        if !self.analysis.stemming {
+            return false;
+        }
         let head = folded_term.trim_end_matches(char::is_alphanumeric);
         let ending = &folded_term[head.len()..];
-        self.analysis.stemming
-            && !head.is_empty()
+        !head.is_empty()
             && !ending.is_empty()
             && self.key.len() >= PART_LETTERS_MIN
             && self.key.starts_with(ending)
@@ -261,25 +271,28 @@ impl TypedWord {
     }
 
     /// A quick test that every term of a variant passes, once it is folded.
-    fn may_be_in(&self, folded_term: &str) -> bool {
-        let key_term = self.key_term.as_deref().unwrap_or(&self.key);
-        let shared_letters = self.key.chars().zip(key_term.chars());
-        let shared_letters = shared_letters
-            .take_while(|(a, b)| a == b)
-            .map(|(a, _)| a.len_utf8());
-        let head = &self.key[..shared_letters.sum()];
-        let mut letters = folded_term
-            .chars()
-            .filter(|letter| letter.is_alphanumeric());
-        head.chars().all(|letter| letters.next() == Some(letter))
-            || split_parts(folded_term).any(|part| part.starts_with(head))
-            || self.ends_stem(folded_term)
+    fn may_be_in(&self, folded_term: &str, term_letters: u64) -> bool {
+        let has_head = || {
+            let mut letters = folded_term
+                .chars()
+                .filter(|letter| letter.is_alphanumeric());
+            self.head
+                .chars()
+                .all(|letter| letters.next() == Some(letter))
+                || split_parts(folded_term).any(|part| part.starts_with(&self.head))
+        };
+        (self.head_letters & !term_letters == 0 && has_head()) || self.ends_stem(folded_term)
     }
 }
 
 /// Whether a stored term may be a variant of one of the words.
 pub fn may_write_any(words: &[TypedWord], term: &str) -> bool {
-    let is_in_any = |folded_term: &str| words.iter().any(|word| word.may_be_in(folded_term));
+    let is_in_any = |folded_term: &str| {
+        let letters = letter_bits(folded_term);
+        words
+            .iter()
+            .any(|word| word.may_be_in(folded_term, letters))
+    };
     has_other_spelling(term)
         && match term.is_ascii() {
             true => is_in_any(term),
@@ -293,6 +306,12 @@ pub fn variant_weight(n_with_variant: u64, n_with_word: u64, n_texts: u64) -> f6
     let rarity = |count: u64| ((n_texts as f64 + 1.0) / (count as f64 + 0.5)).ln();
     let weight = WEIGHT_MAX * rarity(n_with_word) / rarity(n_with_variant);
     weight.log2().floor().exp2().clamp(WEIGHT_MIN, WEIGHT_MAX)
+}
+
+/// The letters of a text as a set of bits, some of which stand for several.
+pub(super) fn letter_bits(text: &str) -> u64 {
+    text.chars()
+        .fold(0, |bits, letter| bits | 1 << (u32::from(letter) % 64))
 }
 
 fn n_terms(query: &QueryTokens) -> usize {

@@ -1,7 +1,7 @@
 //! The order of the rows that have all words of a search: they come first, and among them exact spellings, then adjacent words.
 //!
 //! Owns: the queries for windows of the best such rows, and the scores that raise them above all others. Must not know: how queries
-//! run. The index has no positions, so the order of the words is read from the texts of the very best. Read `Tiers::apply` first.
+//! run. The order of the words is read from the texts of the very best. Read `Tiers::apply` first.
 
 mod closeness;
 
