@@ -3,8 +3,9 @@
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use elacsym::format::segment::{Footer, FooterRef, SealedSegment, seal};
-use elacsym::index::{build_text, verify_text};
+use elacsym::index::{TextDetail, build_text, verify_text};
 use elacsym::rows::RowsBuilder;
+use elacsym::types::tokens::Occurrence;
 use elacsym::types::{
     AttrId, AttributeType, DocId, FullText, IdKind, NamespaceSchema, ScalarType, Value,
 };
@@ -61,8 +62,25 @@ fn sealed() -> SealedSegment {
 
 /// The expected totals of an index of these rows.
 fn sums(batch: &RecordBatch) -> Vec<u64> {
-    let cut = |text: &str, each: &mut dyn FnMut(&str)| text.split(' ').for_each(each);
-    let made = build_text(std::slice::from_ref(batch), TITLE, 0, cut);
+    let cut = |texts: &[&str], each: &mut dyn FnMut(&str, Occurrence)| {
+        let tokens = texts.iter().flat_map(|text| text.split(' '));
+        tokens.zip(0..).for_each(|(token, position)| {
+            each(
+                token,
+                Occurrence {
+                    position,
+                    ..Occurrence::default()
+                },
+            )
+        });
+    };
+    let made = build_text(
+        std::slice::from_ref(batch),
+        TITLE,
+        TextDetail::Frequencies,
+        0,
+        cut,
+    );
     made.expect("an index").sums
 }
 

@@ -13,10 +13,19 @@ use super::pattern::Pattern;
 use super::tokens::TokenTest;
 use crate::error::cancellation::checkpoint;
 use crate::rows::{self, ScalarColumn};
-use crate::types::Value;
+use crate::types::{AttrId, Value};
 
 /// Finds the rows a filter matches. A column missing from the batch is read as all null.
 pub fn eval(filter: &BoundFilter, batch: &RecordBatch) -> RowMask {
+    eval_with(filter, batch, &mut |_, _| None)
+}
+
+/// Like [`eval`], but reads texts only for the token tests whose rows `look_up` does not return.
+pub fn eval_with(
+    filter: &BoundFilter,
+    batch: &RecordBatch,
+    look_up: &mut dyn FnMut(AttrId, &TokenTest) -> Option<RowMask>,
+) -> RowMask {
     checkpoint();
     let len = batch.num_rows();
     match filter {
@@ -25,19 +34,19 @@ pub fn eval(filter: &BoundFilter, batch: &RecordBatch) -> RowMask {
         BoundFilter::And(children) => {
             let mut mask = RowMask::all(len);
             for child in children {
-                mask.and(&eval(child, batch));
+                mask.and(&eval_with(child, batch, look_up));
             }
             mask
         }
         BoundFilter::Or(children) => {
             let mut mask = RowMask::none(len);
             for child in children {
-                mask.or(&eval(child, batch));
+                mask.or(&eval_with(child, batch, look_up));
             }
             mask
         }
         BoundFilter::Not(child) => {
-            let mut mask = eval(child, batch);
+            let mut mask = eval_with(child, batch, look_up);
             mask.not();
             mask
         }
@@ -66,8 +75,10 @@ pub fn eval(filter: &BoundFilter, batch: &RecordBatch) -> RowMask {
             || RowMask::none(len),
             |column| any_element(column, *comparison, operand),
         ),
-        BoundFilter::Tokens { attr, test } => column(batch, Target::Attribute(*attr))
-            .map_or_else(|| RowMask::none(len), |column| has_tokens(column, test)),
+        BoundFilter::Tokens { attr, test } => match column(batch, Target::Attribute(*attr)) {
+            Some(column) => look_up(*attr, test).unwrap_or_else(|| has_tokens(column, test)),
+            None => RowMask::none(len),
+        },
         BoundFilter::Matches { target, pattern } => column(batch, *target).map_or_else(
             || RowMask::none(len),
             |column| matches_pattern(column, pattern),
@@ -145,9 +156,26 @@ fn compare_values(column: &dyn Array, comparison: Comparison, operand: &Value) -
         (Some(ScalarColumn::Bool(array)), Value::Bool(operand)) => {
             RowMask::from_fn(len, |row| holds(comparison, array.value(row).cmp(operand)))
         }
-        (Some(ScalarColumn::Uuid(array)), Value::Uuid(operand)) => RowMask::from_fn(len, |row| {
-            holds(comparison, array.value(row).cmp(operand.as_bytes()))
-        }),
+        (Some(ScalarColumn::Uuid(array)), Value::Uuid(operand)) => {
+            let (uuids, operand) = (array.value_data().as_chunks().0, operand.as_u128());
+            RowMask::from_fn(len, |row| {
+                holds(comparison, u128::from_be_bytes(uuids[row]).cmp(&operand))
+            })
+        }
+        (Some(ScalarColumn::String(array)), Value::String(operand))
+            if comparison == Comparison::Eq =>
+        {
+            let (offsets, bytes, operand) = (
+                array.value_offsets(),
+                array.value_data(),
+                operand.as_bytes(),
+            );
+            RowMask::from_fn(len, |row| {
+                let value = &bytes[offsets[row] as usize..offsets[row + 1] as usize];
+                // Names and keys differ most often at their end.
+                value.last() == operand.last() && value == operand
+            })
+        }
         (Some(ScalarColumn::String(array)), Value::String(operand)) => {
             let operand = operand.as_bytes();
             RowMask::from_fn(len, |row| {

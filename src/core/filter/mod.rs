@@ -22,13 +22,13 @@ pub mod tokens;
 pub use bind::bind;
 pub use bound::{BoundFilter, Columns, Comparison, Target};
 pub use condition::parse_condition;
-pub use eval::eval;
+pub use eval::{eval, eval_with};
 pub use mask::RowMask;
 pub use members::Members;
 pub use parse::{is_operator, parse, parse_at, raw};
 pub use pattern::Pattern;
 pub use prune::{Verdict, prune};
-pub use tokens::TokenTest;
+pub use tokens::{Phrase, TokenTest};
 
 #[cfg(test)]
 mod tests;

@@ -2,11 +2,8 @@
 
 use crate::error::cancellation::checkpoint;
 use crate::text::{Analyzer, QueryTokens};
+use crate::types::Analysis;
 use crate::types::filter::TokenOp;
-use crate::types::{Analysis, Tokenizer};
-
-/// Position gap between list elements, so that no phrase spans two of them.
-const POSITION_GAP: usize = 1 << 16;
 
 /// A predicate on the tokens of a text.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,14 +18,21 @@ pub struct TokenTest {
     pub slop: u32,
 }
 
+/// The order that a phrase asks of its tokens. They are numbered in sorted order, each once, and the prefix follows them.
+#[derive(Debug, Clone)]
+pub struct Phrase {
+    /// The position in the phrase and the number of each token, in order.
+    tokens: Vec<(usize, usize)>,
+    slop: usize,
+}
+
 /// Reusable state for matching many rows.
 pub(super) struct Matcher<'a> {
     test: &'a TokenTest,
     analyzer: Analyzer,
     /// The distinct query tokens, sorted. The prefix has the index after theirs.
     query_tokens: Vec<&'a str>,
-    /// The tokens of a phrase in order: the position in it, and the index. Empty for other tests.
-    phrase: Vec<(usize, usize)>,
+    phrase: Option<Phrase>,
     /// By index, where the current row has the tokens of a phrase. A token that the phrase repeats has one list.
     positions: Vec<Vec<usize>>,
     /// Match flags, by index.
@@ -56,22 +60,55 @@ impl TokenTest {
         }
     }
 
+    /// The phrase that it tests for; `None` if it ignores positions.
+    pub fn phrase(&self) -> Option<Phrase> {
+        let query_tokens = (!self.ignores_positions()).then(|| self.sorted_tokens())?;
+        let number = |token: &str| query_tokens.partition_point(|other| *other < token);
+        let tokens = self
+            .asked
+            .tokens
+            .iter()
+            .map(|(position, token)| (*position, number(token)));
+        let prefix = self
+            .asked
+            .prefix
+            .iter()
+            .map(|(position, _)| (*position, query_tokens.len()));
+        let mut tokens: Vec<(usize, usize)> = tokens.chain(prefix).collect();
+        tokens.sort_unstable();
+        Some(Phrase {
+            tokens,
+            slop: self.slop as usize,
+        })
+    }
+
+    /// The distinct tokens, ascending, and the prefix: what an index is asked for.
+    pub fn terms(&self) -> (Vec<Box<str>>, Option<&str>) {
+        let tokens = self.sorted_tokens().into_iter().map(Box::from);
+        (
+            tokens.collect(),
+            self.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
+        )
+    }
+
+    fn sorted_tokens(&self) -> Vec<&str> {
+        let mut tokens: Vec<&str> = self
+            .asked
+            .tokens
+            .iter()
+            .map(|(_, token)| &**token)
+            .collect();
+        tokens.sort_unstable();
+        tokens.dedup();
+        tokens
+    }
+
     pub(super) fn matcher(&self) -> Matcher<'_> {
-        let tokens = self.asked.tokens.iter();
-        let mut query_tokens: Vec<&str> = tokens.clone().map(|(_, token)| &**token).collect();
-        query_tokens.sort_unstable();
-        query_tokens.dedup();
+        let (query_tokens, phrase) = (self.sorted_tokens(), self.phrase());
         let n_tokens = query_tokens.len();
-        let mut phrase = Vec::new();
-        if !self.ignores_positions() {
-            let index = |token: &str| query_tokens.partition_point(|other| *other < token);
-            phrase.extend(tokens.map(|(position, token)| (*position, index(token))));
-            phrase.extend((self.asked.prefix.iter()).map(|(position, _)| (*position, n_tokens)));
-            phrase.sort_unstable();
-        }
         Matcher {
             analyzer: Analyzer::new(&self.analysis),
-            positions: vec![Vec::new(); phrase.len().min(n_tokens + 1)],
+            positions: vec![Vec::new(); phrase.as_ref().map_or(0, |_| n_tokens + 1)],
             is_matched: vec![false; n_tokens + 1],
             query_tokens,
             phrase,
@@ -102,45 +139,61 @@ impl Matcher<'_> {
             // Positions matter too, so there is no early exit.
             TokenOp::Sequence => usize::MAX,
         };
-        let gap = match test.analysis.tokenizer {
-            Tokenizer::PreTokenizedArray => 0,
-            _ => POSITION_GAP,
-        };
-        let (mut base, mut n_matched) = (0, 0);
-        for text in texts {
-            let mut next_position = base;
-            analyzer.each(text, |token| {
-                let position = base + token.position;
-                next_position = position + 1;
-                let equal_token = query_tokens.binary_search(&token.text).ok();
-                let matched_prefix = prefix.filter(|(_, prefix)| token.text.starts_with(&**prefix));
-                for index in equal_token
-                    .into_iter()
-                    .chain(matched_prefix.map(|_| n_tokens))
-                {
-                    n_matched += usize::from(!std::mem::replace(&mut is_matched[index], true));
-                    if test.op == TokenOp::Sequence {
-                        positions[index].push(position);
-                    }
+        let mut n_matched = 0;
+        analyzer.each_in_row(texts, |token, occurrence| {
+            let equal_token = query_tokens.binary_search(&token).ok();
+            let matched_prefix = prefix.filter(|(_, prefix)| token.starts_with(&**prefix));
+            for index in equal_token
+                .into_iter()
+                .chain(matched_prefix.map(|_| n_tokens))
+            {
+                n_matched += usize::from(!std::mem::replace(&mut is_matched[index], true));
+                if test.op == TokenOp::Sequence {
+                    positions[index].push(occurrence.position);
                 }
-                n_matched < n_required
-            });
-            if n_matched >= n_required {
-                return true;
             }
-            base = next_position + gap;
+            n_matched < n_required
+        });
+        match phrase {
+            Some(phrase) => n_matched == n_terms && phrase.occurs(positions),
+            None => n_matched >= n_required,
         }
-        n_matched == n_terms && has_phrase(phrase, positions, test.slop as usize)
+    }
+}
+
+impl Phrase {
+    /// The most steps that [`Self::occurs`] takes for a position.
+    pub fn cost(&self) -> u64 {
+        self.tokens.len() as u64 * (2 * self.slop as u64 + 1)
+    }
+
+    /// Whether a row has the phrase, given where it has each token, by number.
+    pub fn occurs(&self, positions: &mut [Vec<usize>]) -> bool {
+        checkpoint();
+        let [(first_offset, first_index), later_tokens @ ..] = &self.tokens[..] else {
+            return false;
+        };
+        positions.iter_mut().for_each(|list| list.sort_unstable());
+        if self.slop > 0 {
+            return is_within_slop(&self.tokens, positions, self.slop);
+        }
+        positions[*first_index].iter().any(|start| {
+            later_tokens.iter().all(|(offset, index)| {
+                checkpoint();
+                positions[*index]
+                    .binary_search(&(start + offset - first_offset))
+                    .is_ok()
+            })
+        })
     }
 }
 
 /// Whether an occurrence of each token can be chosen so that the displacements between neighbours add up to at most `slop`. As in
 /// tantivy, a word in between costs 1 and a transposition 2.
-fn has_phrase(phrase: &[(usize, usize)], positions: &mut [Vec<usize>], slop: usize) -> bool {
+fn is_within_slop(phrase: &[(usize, usize)], positions: &[Vec<usize>], slop: usize) -> bool {
     let Some((_, first_index)) = phrase.first() else {
         return false;
     };
-    positions.iter_mut().for_each(|list| list.sort_unstable());
     // The last position of each partial match, with the slop that it has used; ascending.
     let first_positions = positions[*first_index].iter();
     let mut partial_matches: Vec<(usize, usize)> = first_positions.map(|at| (*at, 0)).collect();

@@ -56,6 +56,14 @@ impl KeyRange {
         }
     }
 
+    /// The range of a single key.
+    pub(super) fn only(key: &[u8]) -> Self {
+        Self {
+            start_key: key.to_vec(),
+            end_key: Some([key, &[0]].concat()),
+        }
+    }
+
     /// All keys that start with `prefix`.
     pub(super) fn prefix(prefix: &[u8]) -> Self {
         let mut end_key = prefix.to_vec();
@@ -155,6 +163,16 @@ impl Dictionary {
             .block_metas
             .partition_point(|meta| meta.ordinal <= ordinal);
         next_block.checked_sub(1)
+    }
+
+    /// The ordinals of a block's values.
+    pub(super) fn ordinals(&self, block: usize) -> Range<u32> {
+        let first_ordinal = |block| {
+            self.block_metas
+                .get(block)
+                .map_or(self.n_values, |meta: &BlockMeta| meta.ordinal)
+        };
+        first_ordinal(block)..first_ordinal(block + 1)
     }
 
     /// The file range of a block.

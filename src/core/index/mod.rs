@@ -48,8 +48,8 @@ pub use sorted::{ColumnRead, ColumnValues, NumberRange, RangeFilter, SortedColum
 pub use sparse::{ScoredRow, SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
 pub use term::value_of_number;
 pub use text::{
-    Corpus, Postings, Scorer, TermInfos, TextDraft, TextInMemory, TextIndex, TextSection,
-    build_text, verify_text,
+    Corpus, PhraseTokens, Postings, Scorer, TermInfos, TextDetail, TextDraft, TextInMemory,
+    TextIndex, TextSection, build_text, verify_positions, verify_text,
 };
 pub use top::{ColumnTop, TopKey};
 pub use verify::verify;

@@ -30,6 +30,9 @@ use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limi
 /// their text indexes and vector codes last until the flush.
 const UNMERGED_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 8;
 
+/// The same with full-text search, since a query looks up each of its terms in every chunk.
+const UNMERGED_TEXT_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 2;
+
 /// The `delete_seqs` value of a live row.
 const NOT_DELETED: u64 = u64::MAX;
 
@@ -451,9 +454,13 @@ impl Tail {
     }
 
     fn merge_small(&mut self, schema: &NamespaceSchema) -> Result<()> {
+        let unmerged_rows_min = match schema.texts().next() {
+            Some(_) => UNMERGED_TEXT_CHUNK_ROWS_MIN,
+            None => UNMERGED_CHUNK_ROWS_MIN,
+        };
         while let [.., left, right] = self.chunks.as_slice() {
             let fits_chunk = left.len() + right.len() <= limits::CHUNK_ROWS_MAX;
-            if left.len() > right.len() || left.len() >= UNMERGED_CHUNK_ROWS_MIN || !fits_chunk {
+            if left.len() > right.len() || left.len() >= unmerged_rows_min || !fits_chunk {
                 break;
             }
             let merged_chunk = Chunk::merge(left, right, schema)?;

@@ -12,7 +12,11 @@ use super::char_filter::CharFilter;
 use super::grams::{Gram, Grams, each_gram};
 use super::pieces;
 use super::stopwords::Stopwords;
+use crate::types::tokens::{Occurrence, Symbols};
 use crate::types::{Analysis, Language, Tokenizer};
+
+/// Position gap between list elements, so that no phrase spans two of them. Stored positions depend on it.
+pub const POSITION_GAP: usize = 1 << 16;
 
 /// A token of a text.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,6 +118,45 @@ impl Analyzer {
     pub fn each_token(&mut self, text: &str, visit: &mut dyn FnMut(&str)) {
         self.each(text, |token| {
             visit(token.text);
+            true
+        });
+    }
+
+    /// Calls `visit` with every term of a row's texts and its place among them all, in order, until it returns false.
+    pub fn each_in_row<'t>(
+        &mut self,
+        texts: impl Iterator<Item = &'t str>,
+        mut visit: impl FnMut(&str, Occurrence) -> bool,
+    ) {
+        let gap = match self.tokenizer {
+            Tokenizer::PreTokenizedArray => 0,
+            _ => POSITION_GAP,
+        };
+        let (mut base, mut should_continue) = (0, true);
+        for text in texts {
+            let mut next_position = base;
+            self.each(text, |token| {
+                next_position = base + token.position + 1;
+                let neighbours = [token.range.start.wrapping_sub(1), token.range.end];
+                let neighbours = neighbours.map(|offset| text.as_bytes().get(offset));
+                let occurrence = Occurrence {
+                    position: base + token.position,
+                    symbols: Symbols::among(neighbours.into_iter().flatten()),
+                };
+                should_continue = visit(token.text, occurrence);
+                should_continue
+            });
+            if !should_continue {
+                return;
+            }
+            base = next_position + gap;
+        }
+    }
+
+    /// Like [`Self::each_in_row`], in the form that an index is built with.
+    pub fn tokenize(&mut self, texts: &[&str], visit: &mut dyn FnMut(&str, Occurrence)) {
+        self.each_in_row(texts.iter().copied(), |term, occurrence| {
+            visit(term, occurrence);
             true
         });
     }

@@ -17,7 +17,7 @@ mod stopwords;
 mod tests;
 
 pub use crate::types::tokens::QueryTokens;
-pub use analyzer::{Analyzer, Token};
+pub use analyzer::{Analyzer, POSITION_GAP, Token};
 pub use char_filter::is_unspaced;
 pub use folding::{accented_forms, has_other_spelling, push_folded};
 pub use highlight::{

@@ -15,7 +15,7 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::filter::RowMask;
 use crate::format::iceberg::{self, Contents, File, Float16Columns, Snapshot, Table};
 use crate::format::path;
-use crate::format::segment::{Footer, ICEBERG_LEVEL};
+use crate::format::segment::{FINE_GRAIN_LEVEL, Footer, ICEBERG_LEVEL};
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::lsm::{self, Checkpoint, SegmentId, State};
 use crate::maintain::{self, CompactionReport};
@@ -129,7 +129,9 @@ pub(crate) async fn load_table(
     Ok(IcebergTable { location, metadata })
 }
 
-/// Rewrites up to `max_segments` of the segments that Iceberg readers would misread. Errors and cancel safety: as a compaction.
+/// Rewrites up to `max_segments` of the segments that Iceberg readers would misread, and then of those in an older layout.
+///
+/// Errors and cancel safety: as a compaction.
 #[boxed]
 pub(crate) async fn rewrite_outdated(
     namespace: &Arc<Namespace>,
@@ -143,7 +145,16 @@ pub(crate) async fn rewrite_outdated(
         )));
     }
     let view = namespace.live_view().await?;
-    let mut segments = outdated_segments(&view, &read_footers(&view).await?);
+    let footers = read_footers(&view).await?;
+    let mut segments = outdated_segments(&view, &footers);
+    if segments.is_empty() && level >= FINE_GRAIN_LEVEL {
+        let pairs = view.state.segments.iter().zip(&footers);
+        segments.extend(
+            pairs
+                .filter(|(_, footer)| !footer.has_fine_grain())
+                .map(|(segment, _)| segment.id),
+        );
+    }
     segments.truncate(max_segments);
     maintain::rewrite(namespace, &segments).await
 }

@@ -19,7 +19,7 @@ use crate::types::AttrId;
 const WINDOW_BYTES: u64 = 8 << 20;
 /// Windows in flight.
 const WINDOW_CONCURRENCY: usize = 3;
-/// Rows per page. Windows consist of whole pages, so none is decoded twice.
+/// The most rows of a page. Windows end at multiples of it, so that no large page is decoded twice.
 const PAGE_ROWS: u32 = 1_024;
 /// Maximum rows per window.
 const WINDOW_ROWS_MAX: u32 = 128 << 10;
@@ -144,6 +144,16 @@ impl SegmentReader {
         F: Fn(SegmentBatch) -> Result<T> + Send + Sync + 'static,
     {
         let files = self.open_cached().await?;
+        if let Some(rows) = &rows
+            && let Some(read) = self.plan_point_read(&files, (attrs, with_id), rows)
+            && read.decoded_bytes() <= WINDOW_BYTES
+        {
+            let rows = BatchRows::all(rows);
+            let map_batch = move |batch| map_batch(SegmentBatch { rows, batch });
+            let _work = self.reserve_window(read.decoded_bytes(), purpose).await?;
+            let result = self.read_points(&files, read, purpose, map_batch).await?;
+            return Ok(stream::iter([Ok(result)]).boxed());
+        }
         let n_rows = files.footer.rows();
         let rows = match rows {
             None => BatchRows::Run(0..n_rows),

@@ -3,23 +3,44 @@
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::reader::{OpenSegment, SegmentReader};
+use crate::boxed;
 use crate::error::Result;
 use crate::format::segment::{IdBlock, IdRead};
 use crate::store::StoreKind;
 use crate::store::cache::Admission;
-use crate::types::DocId;
+use crate::types::{DocId, limits};
 
-/// Id blocks per fetch. At 64 KiB each, a large lookup holds at most 32 MiB.
-const ID_BLOCKS_PER_FETCH: usize = 256;
+/// Bytes of id blocks per fetch, so that a large lookup holds at most 32 MiB.
+const ID_FETCH_BYTES: u64 = 16 << 20;
+/// The most bytes between id blocks that a lookup fetches to save requests.
+const ID_GAPS_BYTES: u64 = 512 << 10;
 /// Id fetches in flight.
 const ID_FETCH_CONCURRENCY: usize = 2;
 /// The cost of looking up an id, in bytes of a scan.
 const ID_LOOKUP_BYTES: u64 = 1 << 10;
 /// Maximum id blocks to prefetch speculatively.
 const PREFETCH_ID_BLOCKS_MAX: usize = 32;
+
+/// The widest gap between ascending ranges that a request may span: the narrow ones first, while they fit their budget together.
+fn widest_gap(ranges: &[Range<u64>]) -> u64 {
+    let gaps = ranges
+        .windows(2)
+        .map(|pair| pair[1].start.saturating_sub(pair[0].end));
+    let mut gaps: Vec<u64> = gaps
+        .filter(|gap| *gap <= limits::CACHE_GAP_BYTES_MAX)
+        .collect();
+    gaps.sort_unstable();
+    let mut n_bytes = 0;
+    let fitting = gaps.chunk_by(|a, b| a == b).take_while(|equal_gaps| {
+        n_bytes += equal_gaps.iter().sum::<u64>();
+        n_bytes <= ID_GAPS_BYTES
+    });
+    fitting.last().map_or(0, |equal_gaps| equal_gaps[0])
+}
 
 impl SegmentReader {
     /// Looks up the row of each id, in input order; `None` for ids not in the segment.
@@ -45,10 +66,13 @@ impl SegmentReader {
                 (Arc::new(ids_in_bounds), reads)
             })
             .await?;
-        let mut groups = Vec::with_capacity(reads.len().div_ceil(ID_BLOCKS_PER_FETCH));
+        let block_bytes = reads.iter().map(|read| read.range.end - read.range.start);
+        let blocks_per_fetch =
+            (ID_FETCH_BYTES / block_bytes.max().unwrap_or(0).max(1)).max(1) as usize;
+        let mut groups = Vec::with_capacity(reads.len().div_ceil(blocks_per_fetch));
         let mut reads = reads.into_iter().peekable();
         while reads.peek().is_some() {
-            let group: Vec<IdRead> = reads.by_ref().take(ID_BLOCKS_PER_FETCH).collect();
+            let group: Vec<IdRead> = reads.by_ref().take(blocks_per_fetch).collect();
             groups.push(group);
         }
         let mut lookups = stream::iter(groups)
@@ -75,10 +99,7 @@ impl SegmentReader {
         reads: Vec<IdRead>,
     ) -> Result<Vec<(usize, u32)>> {
         let ranges: Vec<Range<u64>> = reads.iter().map(|read| read.range.clone()).collect();
-        let cache = self.cache();
-        // As pieces, since an id block straddles two blocks of the cache and would be copied for every lookup.
-        let blocks = cache.read_pieces(&files.index, &ranges, Admission::Keep);
-        let blocks = blocks.await?;
+        let blocks = self.id_blocks(files, &ranges).await?;
         let footer = Arc::clone(&files.footer);
         let offsets = || ranges.iter().map(|range| range.start);
         let is_validated =
@@ -123,9 +144,7 @@ impl SegmentReader {
             return Ok(None);
         };
         let ranges: Vec<Range<u64>> = reads.iter().map(|read| read.range.clone()).collect();
-        let cache = self.cache();
-        let blocks = cache.read_pieces(&files.index, &ranges, Admission::Keep);
-        let blocks = blocks.await?;
+        let blocks = self.id_blocks(&files, &ranges).await?;
         let mut ids = Vec::with_capacity(rows.len());
         for (read, bytes) in reads.iter().zip(&blocks) {
             let block = IdBlock::open(footer.key(), footer.id_kind(), bytes)?;
@@ -148,12 +167,24 @@ impl SegmentReader {
         let reads = files.footer.row_id_reads(rows).unwrap_or_default();
         let ranges = reads.into_iter().map(|read| read.range);
         let ranges: Vec<Range<u64>> = ranges.take(PREFETCH_ID_BLOCKS_MAX).collect();
+        drop(self.id_blocks(&files, &ranges).await);
+    }
+
+    /// Fetches ascending id blocks, as pieces: one that straddles two blocks of the cache would be copied for every lookup.
+    #[boxed]
+    async fn id_blocks(&self, files: &OpenSegment, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        if !files.footer.has_id_checksums() {
+            return self.index_pieces(files, ranges, Admission::Keep).await;
+        }
+        let gap_bytes = widest_gap(ranges);
+        let checksums = |misses: Vec<usize>| {
+            let checksum = |index: usize| files.footer.id_checksum(&ranges[index]);
+            std::future::ready(Ok(misses.into_iter().filter_map(checksum).collect()))
+        };
         let cache = self.cache();
-        drop(
-            cache
-                .read_pieces(&files.index, &ranges, Admission::Keep)
-                .await,
-        );
+        cache
+            .read_checksummed(&files.index, ranges, gap_bytes, checksums)
+            .await
     }
 
     /// Whether the segment may hold an id from `min` to `max`.

@@ -8,6 +8,7 @@ mod columns;
 mod id_lookup;
 mod ids;
 mod load_trigger;
+mod points;
 mod presence;
 mod reader;
 mod resident;

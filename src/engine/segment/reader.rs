@@ -18,6 +18,7 @@ use crate::lsm::Segment;
 use crate::runtime::ComputePool;
 use crate::store::cache::{Admission, Assembly, BlockCache, CachedFile, Purpose, Shortcuts};
 use crate::store::{Bucket, StoreKind};
+use crate::types::limits;
 
 /// Reads one segment. The footer lives in the cache and may be evicted between uses.
 #[derive(Clone, ThreadSafe)]
@@ -297,7 +298,10 @@ impl SegmentReader {
         F: Future<Output = Result<Vec<u32>>>,
     {
         let cache = &self.0.cache;
-        cache.read_checksummed(&files.parquet, ranges, sums).await
+        let gap_bytes = limits::CACHE_GAP_BYTES_MAX;
+        cache
+            .read_checksummed(&files.parquet, ranges, gap_bytes, sums)
+            .await
     }
 
     /// Fetches a range of the index file.

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use bytes::Bytes;
+use futures::future::try_join;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::reader::SegmentReader;
+use crate::boxed;
 use crate::error::{Error, Result};
-use crate::filter::{BoundFilter, RowMask};
+use crate::filter::{BoundFilter, Phrase, RowMask};
 use crate::format::segment::Footer;
 use crate::index::{Postings, TextInMemory};
 use crate::lsm::Segment;
@@ -41,44 +43,58 @@ pub struct TextQuery<'a> {
 }
 
 /// Whether the segment's text index can evaluate a token leaf.
-pub fn is_indexed_token_leaf(segment: &Segment, leaf: &BoundFilter) -> bool {
+pub fn is_indexed_token_leaf(segment: &Segment, footer: &Footer, leaf: &BoundFilter) -> bool {
     match leaf {
         BoundFilter::Tokens { attr, test } => {
-            test.ignores_positions() && segment.serves_text(*attr, &test.analysis)
+            segment.serves_text(*attr, &test.analysis)
+                && (test.ignores_positions()
+                    || footer.text(*attr).is_none_or(|index| index.has_positions()))
         }
         _ => false,
     }
 }
 
-/// The token leaves that the segment's index can evaluate, with phrases relaxed to token sets; empty if there are too many.
-fn leaves(segment: &Segment, filter: &BoundFilter) -> Vec<BoundFilter> {
-    fn collect(segment: &Segment, filter: &BoundFilter, leaves: &mut Vec<BoundFilter>) {
+/// The token leaves that the segment's index can evaluate, with other phrases relaxed to token sets; empty if there are
+/// too many.
+fn leaves(segment: &Segment, footer: &Footer, filter: &BoundFilter) -> Vec<BoundFilter> {
+    fn collect(
+        is_indexed: &dyn Fn(&BoundFilter) -> bool,
+        filter: &BoundFilter,
+        leaves: &mut Vec<BoundFilter>,
+    ) {
         match filter {
             BoundFilter::And(children) | BoundFilter::Or(children) => {
                 children
                     .iter()
-                    .for_each(|child| collect(segment, child, leaves));
+                    .for_each(|child| collect(is_indexed, child, leaves));
             }
-            BoundFilter::Not(child) => collect(segment, child, leaves),
+            BoundFilter::Not(child) => collect(is_indexed, child, leaves),
+            leaf if leaves.contains(leaf) => {}
+            leaf if is_indexed(leaf) => leaves.push(leaf.clone()),
             BoundFilter::Tokens { attr, test } if !test.ignores_positions() => {
                 let each_token_filter = BoundFilter::Tokens {
                     attr: *attr,
                     test: Arc::new(test.each()),
                 };
-                collect(segment, &each_token_filter, leaves);
-            }
-            leaf if is_indexed_token_leaf(segment, leaf) && !leaves.contains(leaf) => {
-                leaves.push(leaf.clone())
+                collect(is_indexed, &each_token_filter, leaves);
             }
             _ => {}
         }
     }
     let mut leaves = Vec::new();
-    collect(segment, filter, &mut leaves);
+    collect(
+        &|leaf| is_indexed_token_leaf(segment, footer, leaf),
+        filter,
+        &mut leaves,
+    );
     match leaves.len() {
         0..=LEAVES_MAX => leaves,
         _ => Vec::new(),
     }
+}
+
+fn total_bytes(pieces: &[(Range<u64>, Bytes)]) -> u64 {
+    pieces.iter().map(|(_, bytes)| bytes.len() as u64).sum()
 }
 
 impl SegmentReader {
@@ -108,10 +124,7 @@ impl SegmentReader {
         // A few tokens are looked up inline, but a prefix may expand to thousands.
         let weight = |term_blocks: &[(Range<u64>, Bytes)]| match prefix {
             None => 0,
-            Some(_) => term_blocks
-                .iter()
-                .map(|(_, bytes)| bytes.len() as u64)
-                .sum(),
+            Some(_) => total_bytes(term_blocks),
         };
         let n_bytes = weight(&blocks);
         let find = {
@@ -202,8 +215,8 @@ impl SegmentReader {
                 let batches: Vec<RecordBatch> = batches.try_collect().await?;
                 let build = move || {
                     let mut analyzer = Analyzer::new(&analysis);
-                    TextInMemory::of(&batches, attr, |text, each| {
-                        analyzer.each_token(text, each);
+                    TextInMemory::of(&batches, attr, |texts, visit| {
+                        analyzer.tokenize(texts, visit);
                     })
                 };
                 let index = Arc::new(self.run(build).await??);
@@ -214,6 +227,41 @@ impl SegmentReader {
         })
     }
 
+    /// Finds the rows that have a phrase, in an index with positions. Takes as many round trips as `postings`.
+    #[boxed]
+    async fn phrase_rows(&self, query: TextQuery<'_>, phrase: Phrase) -> Result<RowMask> {
+        let files = self.open_cached().await?;
+        let no_rows = || Ok(RowMask::none(files.footer.rows() as usize));
+        let Some(index) = files.footer.text(query.attr).cloned() else {
+            return no_rows();
+        };
+        let ranges = index.phrase_blocks(query.tokens, query.prefix);
+        let blocks = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(blocks).collect();
+        let (tokens, prefix) = (Arc::clone(query.tokens), query.prefix.map(str::to_owned));
+        // A few tokens are looked up inline, but a prefix may expand to thousands.
+        let n_bytes = prefix.as_ref().map_or(0, |_| total_bytes(&blocks));
+        let find = move || index.find_phrase(&tokens, prefix.as_deref(), &blocks);
+        let found = self.run_sized(n_bytes, find).await?;
+        let Some(found) = found.map_err(|error| self.with_index_context(error))? else {
+            return no_rows();
+        };
+        let (ranges, completions) = (found.pieces(), [found.completion_positions()]);
+        let (pieces, mut completions) = try_join(
+            self.index_pieces(&files, &ranges, Admission::Keep),
+            self.index_ranges(&files, &completions, Admission::Keep),
+        )
+        .await?;
+        let pieces: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(pieces).collect();
+        let completions = completions.pop().unwrap_or_default();
+        let n_bytes =
+            (total_bytes(&pieces) + completions.len() as u64).saturating_mul(phrase.cost());
+        let rows = self.run_sized(n_bytes, move || {
+            found.matching(&phrase, &pieces, &completions)
+        });
+        rows.await?.map_err(|error| self.with_index_context(error))
+    }
+
     /// Returns each indexed token leaf with its matching rows. Errors: as `postings`. Cancel safe.
     pub(super) async fn evaluate_token_leaves(
         &self,
@@ -221,19 +269,23 @@ impl SegmentReader {
         filter: &BoundFilter,
     ) -> Result<Vec<(BoundFilter, RowMask)>> {
         let n_rows = footer.rows() as usize;
-        let lookups = leaves(self.segment(), filter)
+        let lookups = leaves(self.segment(), footer, filter)
             .into_iter()
             .map(|leaf| async move {
                 let BoundFilter::Tokens { attr, test } = &leaf else {
                     return Err(Error::internal("a token leaf has no tokens"));
                 };
-                let tokens = test.asked.counts().into_iter().map(|(token, _)| token);
+                let (tokens, prefix) = test.terms();
                 let query = TextQuery {
                     attr: *attr,
                     analysis: &test.analysis,
-                    tokens: &tokens.collect(),
-                    prefix: test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
+                    tokens: &tokens.into(),
+                    prefix,
                 };
+                if let Some(phrase) = test.phrase() {
+                    let rows = self.phrase_rows(query, phrase).await?;
+                    return Ok((leaf, rows));
+                }
                 let postings = self.postings(query).await?;
                 let (requires_all, n_bytes) = (test.requires_all(), postings.bytes_to_match());
                 let match_rows = move || {

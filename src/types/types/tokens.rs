@@ -1,8 +1,42 @@
-//! Analyzed query text.
+//! Analyzed text.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+/// Symbols that tell names apart, such as `C++` and `C#`, though tokenizers drop them. Indexes store their order.
+const SYMBOLS: [u8; 6] = *b"+#$%&@";
+
+/// A set of the symbols `+#$%&@`, with a bit for each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+pub struct Symbols(pub u8);
+
+impl Symbols {
+    /// The symbols among some bytes of a text.
+    pub fn among<'a>(bytes: impl IntoIterator<Item = &'a u8>) -> Self {
+        let bit = |byte: &u8| {
+            SYMBOLS
+                .iter()
+                .position(|symbol| symbol == byte)
+                .map_or(0, |index| 1 << index)
+        };
+        Self(bytes.into_iter().fold(0, |bits, byte| bits | bit(byte)))
+    }
+
+    /// Whether it has all symbols of `other`.
+    pub fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+}
+
+/// A place at which a row has a token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Occurrence {
+    /// The position among all tokens of the row.
+    pub position: usize,
+    /// The symbols right before and after it.
+    pub symbols: Symbols,
+}
 
 /// The tokens of a query.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]

@@ -392,7 +392,7 @@ fn endless_query_leaves_a_thread_to_others_and_ends_with_its_request() {
         ),
         (
             "phrase",
-            json!({"filters": ["t", "ContainsTokenSequence", "a ".repeat(4_000)]}),
+            json!({"filters": ["t", "ContainsTokenSequence", "a ".repeat(4_000) + "b"]}),
         ),
         (
             "highlights",
@@ -402,8 +402,12 @@ fn endless_query_leaves_a_thread_to_others_and_ends_with_its_request() {
         let tenant = scene.tenant(name);
         let schema = json!({"t": {"type": "string", "full_text_search": true, "fuzzy": true}});
         tenant.write(
-            json!({"upsert_rows": [{"id": 1, "t": "a ".repeat(200_000)}], "schema": schema}),
+            json!({"upsert_rows": [{"id": 1, "t": format!("b {}", "a ".repeat(200_000))}], "schema": schema}),
         );
+        // The tail looks up any number of words in its index, but a segment reads its texts for so many.
+        if name == "words" {
+            tenant.prepare("POST /v1/namespaces/*/flush", &json!({}));
+        }
         // The first search indexes the text, which is bounded and serves later ones.
         tenant.prepare(QUERY, &json!({"rank_by": ["t", "BM25", "a"], "limit": 1}));
         query["limit"] = json!(1);

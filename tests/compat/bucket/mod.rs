@@ -25,8 +25,8 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 11] = [
-    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11",
+const VERSIONS: [&str; 12] = [
+    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12",
 ];
 
 /// The stores from `first` on.
@@ -555,6 +555,12 @@ fn new_bucket_at_format_level_5_has_no_vector_index_and_matches_the_golden_respo
     assert!(made.objects.keys().all(|key| kind_of(key) != "vix"));
     let bucket = Folder::of(&made.objects);
     block(Golden::read("v7").answers_as_written(&bucket, "made now at level 5"));
+}
+
+#[test]
+fn new_bucket_at_format_level_9_matches_the_golden_responses() {
+    let bucket = Folder::of(&block(Golden::make(9)).objects);
+    block(Golden::read("v11").answers_as_written(&bucket, "made now at level 9"));
 }
 
 #[test]

@@ -82,23 +82,7 @@ impl ColumnRead {
                 }
             }
         };
-        let requested_attrs: BTreeSet<AttrId> = attrs.iter().copied().collect();
-        let mut roots = Vec::new();
-        let mut fields: Vec<FieldRef> = Vec::new();
-        if with_id {
-            roots.push(0);
-            fields.push(Arc::clone(footer.id_field()));
-        } else {
-            fields.push(Arc::new(Field::new(ROW_COLUMN, DataType::UInt32, false)));
-        }
-        for column in footer
-            .columns()
-            .iter()
-            .filter(|column| requested_attrs.contains(&column.attr))
-        {
-            roots.push(column.root);
-            fields.push(Arc::clone(&column.field));
-        }
+        let (roots, schema) = projection(footer, attrs, with_id);
         let batch_rows = footer.batch_rows();
         let decoder = (!roots.is_empty())
             .then(|| decoder(footer, roots, &rows, batch_rows))
@@ -106,7 +90,7 @@ impl ColumnRead {
         Ok(Self {
             key: Arc::clone(footer.key()),
             decoder,
-            schema: Arc::new(Schema::new(fields)),
+            schema,
             with_id,
             rows,
             batch_rows,
@@ -201,6 +185,32 @@ impl Rows {
             }
         }
     }
+}
+
+/// The root columns of the file that a read needs, and the schema of its batches.
+pub(super) fn projection(
+    footer: &Footer,
+    attrs: &[AttrId],
+    with_id: bool,
+) -> (Vec<usize>, SchemaRef) {
+    let requested_attrs: BTreeSet<AttrId> = attrs.iter().copied().collect();
+    let mut roots = Vec::new();
+    let mut fields: Vec<FieldRef> = Vec::new();
+    if with_id {
+        roots.push(0);
+        fields.push(Arc::clone(footer.id_field()));
+    } else {
+        fields.push(Arc::new(Field::new(ROW_COLUMN, DataType::UInt32, false)));
+    }
+    for column in footer
+        .columns()
+        .iter()
+        .filter(|column| requested_attrs.contains(&column.attr))
+    {
+        roots.push(column.root);
+        fields.push(Arc::clone(&column.field));
+    }
+    (roots, Arc::new(Schema::new(fields)))
 }
 
 fn decoder(

@@ -14,9 +14,10 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::clusters::VectorIndex;
 use super::dialect::Dialect;
+use super::grain::Grain;
 use super::ids::{IdBlock, IdDirectory, IdRead, RowIdRead};
 use super::metadata;
-use super::parts::Parts;
+use super::parts::{Parts, attributes, section, sparse, texts, vectors};
 use super::sums::BlockSums;
 use super::vectors::VectorPages;
 use crate::error::Result;
@@ -37,6 +38,7 @@ pub(super) mod names {
     pub(in super::super) const INDEX_SUMS: &str = "sums.index";
     pub(in super::super) const ID_DIRECTORY: &str = "ids.directory";
     pub(in super::super) const ID_FILTER: &str = "ids.filter";
+    pub(in super::super) const ID_CHECKS: &str = "ids.checks";
     pub(in super::super) const PAGES: &str = "pages.";
     pub(in super::super) const PRESENT: &str = "present.";
     pub(in super::super) const ATTRIBUTE: &str = "attr.";
@@ -234,6 +236,7 @@ impl Footer {
                 ids,
                 parts.get(names::ID_DIRECTORY)?,
                 parts.get(names::ID_FILTER)?,
+                parts.find(names::ID_CHECKS)?,
             )?,
             vectors: vectors(key, rows, &head, &parts)?,
             attributes: attributes(key, rows, &head, &parts)?,
@@ -421,6 +424,21 @@ impl Footer {
         self.ids.block_before(id)
     }
 
+    /// Whether both files have the layout of [`super::FINE_GRAIN_LEVEL`].
+    pub fn has_fine_grain(&self) -> bool {
+        Grain::of_file(self.parquet.metadata()) == Grain::Fine && self.has_id_checksums()
+    }
+
+    /// Whether id blocks have checksums of their own, and so need no whole blocks of the file to be verified.
+    pub fn has_id_checksums(&self) -> bool {
+        self.ids.has_checksums()
+    }
+
+    /// The CRC-32C of the id block with this range.
+    pub fn id_checksum(&self, range: &Range<u64>) -> Option<u32> {
+        self.ids.checksum(range)
+    }
+
     /// Decodes an id block from the bytes of an `IdRead`. Errors: like `IdBlock::decode`.
     pub fn id_block<'a>(&'a self, bytes: &'a [u8]) -> Result<IdBlock<'a>> {
         IdBlock::decode(&self.key, self.ids.kind, u64::from(self.rows), bytes)
@@ -479,91 +497,6 @@ impl Footer {
     }
 }
 
-fn vectors(key: &str, rows: u32, head: &Head, parts: &Parts<'_>) -> Result<Vec<VectorPages>> {
-    let vectors = head
-        .columns
-        .iter()
-        .filter_map(|(attr, column)| match column.kind {
-            AttributeType::Vector { dims, element } => Some((*attr, (dims, element))),
-            _ => None,
-        });
-    vectors
-        .map(|(attr, shape)| {
-            let pages = parts.get(&format!("{}{}", names::PAGES, attr.0))?;
-            let validity_part = format!("{}{}", names::PRESENT, attr.0);
-            let validity_part = if head.parts.contains_key(&validity_part) {
-                Some(parts.get(&validity_part)?)
-            } else {
-                None
-            };
-            let checks = section(key, &head.sections, &format!("{}{}", names::CHECKS, attr.0))?;
-            let shape = (attr, shape, rows);
-            VectorPages::decode(key, shape, pages, validity_part, checks, head.parquet_bytes)
-        })
-        .collect()
-}
-
-fn attributes(
-    key: &str,
-    rows: u32,
-    head: &Head,
-    parts: &Parts<'_>,
-) -> Result<BTreeMap<AttrId, Arc<AttributeIndex>>> {
-    let mut indexes = BTreeMap::new();
-    for (attr, column) in &head.columns {
-        let name = format!("{}{}", names::ATTRIBUTE, attr.0);
-        if column.kind == AttributeType::Sparse || !head.parts.contains_key(&name) {
-            continue;
-        }
-        let find_section = |part: Section| section(key, &head.sections, &section_name(*attr, part));
-        let counts = (rows, column.nulls);
-        let index = AttributeIndex::decode(column.kind, counts, find_section, parts.get(&name)?);
-        let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
-        indexes.insert(*attr, Arc::new(index));
-    }
-    Ok(indexes)
-}
-
-fn sparse(
-    key: &str,
-    rows: u32,
-    head: &Head,
-    parts: &Parts<'_>,
-) -> Result<BTreeMap<AttrId, Arc<SparseIndex>>> {
-    let mut indexes = BTreeMap::new();
-    for (attr, column) in &head.columns {
-        let name = format!("{}{}", names::ATTRIBUTE, attr.0);
-        if column.kind != AttributeType::Sparse || !head.parts.contains_key(&name) {
-            continue;
-        }
-        let find_section = |part: Section| section(key, &head.sections, &section_name(*attr, part));
-        let index = SparseIndex::decode(rows, find_section, parts.get(&name)?);
-        let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
-        indexes.insert(*attr, Arc::new(index));
-    }
-    Ok(indexes)
-}
-
-fn texts(
-    key: &str,
-    rows: u32,
-    head: &Head,
-    parts: &Parts<'_>,
-) -> Result<BTreeMap<AttrId, Arc<TextIndex>>> {
-    let mut indexes = BTreeMap::new();
-    for attr in head.columns.keys() {
-        let name = format!("{}{}", names::TEXT, attr.0);
-        if !head.parts.contains_key(&name) {
-            continue;
-        }
-        let find_section = |part| section(key, &head.sections, &text_section_name(*attr, part));
-        let index = TextIndex::decode(rows, find_section, parts.get(&name)?);
-        let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
-        indexes.insert(*attr, Arc::new(index));
-    }
-    Ok(indexes)
-}
-
 /// The name of a section of an attribute's text index.
 pub(super) fn text_section_name(attr: AttrId, section: TextSection) -> String {
     format!("{}{}.{}", names::TEXT, attr.0, section.name())
@@ -572,16 +505,4 @@ pub(super) fn text_section_name(attr: AttrId, section: TextSection) -> String {
 /// The name of a section of an attribute's index.
 pub(super) fn section_name(attr: AttrId, section: Section) -> String {
     format!("{}{}.{}", names::ATTRIBUTE, attr.0, section.name())
-}
-
-fn section(key: &str, sections: &BTreeMap<String, Span>, name: &str) -> Result<Range<u64>> {
-    match sections.get(name) {
-        Some((start, end)) if start <= end => Ok(*start..*end),
-        other => Err(corrupt(
-            key,
-            &format!("section `{name}`"),
-            "a range",
-            format_args!("{other:?}"),
-        )),
-    }
 }

@@ -141,6 +141,9 @@ pub(super) struct IdDirectory {
     pub(super) kind: IdKind,
     pub(super) filter: IdFilter,
     blocks: Vec<BlockMeta>,
+    /// The first row and the CRC-32C of each block. Older segments lack the checksums, and the rows of string ids.
+    first_rows: Vec<u32>,
+    checksums: Vec<u32>,
 }
 
 impl IdDirectory {
@@ -150,6 +153,8 @@ impl IdDirectory {
             kind,
             filter: IdFilter::new(0),
             blocks: Vec::new(),
+            first_rows: Vec::new(),
+            checksums: Vec::new(),
         }
     }
 
@@ -174,36 +179,44 @@ impl IdDirectory {
             .collect()
     }
 
-    /// Lists the blocks that hold the ids of the sorted `rows`, assuming id order. `None` for variable-width ids, whose count
-    /// per block is not in the directory.
+    /// Lists the blocks that hold the ids of the sorted `rows`, assuming id order. `None` if the rows of the blocks are unknown.
     pub(super) fn row_reads(&self, rows: &[u32]) -> Option<Vec<RowIdRead>> {
-        let width = match self.kind {
-            IdKind::Uint => 8,
-            IdKind::Uuid => 16,
-            IdKind::String => return None,
-        };
-        let mut reads = Vec::new();
-        let (mut first_row, mut remaining_rows) = (0, rows);
-        for meta in &self.blocks {
-            // A count, then for each id its bytes and its row.
-            let ids = (meta.range.end - meta.range.start).saturating_sub(4) / (width + 4);
-            let end = first_row + u32::try_from(ids).ok()?;
-            let block_rows;
-            (block_rows, remaining_rows) =
-                remaining_rows.split_at(remaining_rows.partition_point(|row| *row < end));
-            if !block_rows.is_empty() {
-                reads.push(RowIdRead {
-                    range: meta.range.clone(),
+        self.first_rows.first()?;
+        let mut reads: Vec<RowIdRead> = Vec::new();
+        for row in rows {
+            let next_block = self
+                .first_rows
+                .partition_point(|first_row| first_row <= row);
+            let block = next_block.checked_sub(1)?;
+            let first_row = *self.first_rows.get(block)?;
+            match reads.last_mut() {
+                Some(read) if read.first_row == first_row => read.rows.push(*row),
+                _ => reads.push(RowIdRead {
+                    range: self.blocks.get(block)?.range.clone(),
                     first_row,
-                    rows: block_rows.to_vec(),
-                });
+                    rows: vec![*row],
+                }),
             }
-            if remaining_rows.is_empty() {
-                break;
-            }
-            first_row = end;
         }
         Some(reads)
+    }
+
+    pub(super) fn has_checksums(&self) -> bool {
+        !self.checksums.is_empty()
+    }
+
+    pub(super) fn checksum(&self, range: &Range<u64>) -> Option<u32> {
+        let block = self
+            .blocks
+            .binary_search_by_key(&range.start, |meta| meta.range.start);
+        self.checksums.get(block.ok()?).copied()
+    }
+
+    /// Encodes the first row and the checksum of each block.
+    pub(super) fn encode_checks(&self) -> Vec<u8> {
+        let pairs = self.first_rows.iter().zip(&self.checksums);
+        let numbers = pairs.flat_map(|(first_row, checksum)| [first_row, checksum]);
+        numbers.flat_map(|number| number.to_le_bytes()).collect()
     }
 
     /// The last block that starts at or before `id`, if any.
@@ -231,6 +244,7 @@ impl IdDirectory {
         section: Range<u64>,
         directory: &[u8],
         filter: &[u8],
+        checks: Option<&[u8]>,
     ) -> Result<Self> {
         let mut cursor = Cursor::new(key, directory);
         let mut blocks: Vec<BlockMeta> = Vec::new();
@@ -249,10 +263,16 @@ impl IdDirectory {
         if blocks.is_empty() || start != section.end {
             return Err(corrupt(key, "end of the last id block", section.end, start));
         }
+        let (first_rows, checksums) = match checks {
+            Some(checks) => decode_checks(key, checks, blocks.len())?,
+            None => (first_rows_by_size(kind, &blocks), Vec::new()),
+        };
         Ok(Self {
             kind,
             filter: IdFilter::decode(key, filter)?,
             blocks,
+            first_rows,
+            checksums,
         })
     }
 
@@ -262,9 +282,45 @@ impl IdDirectory {
             _ => 0,
         };
         self.filter.words.len() * FILTER_BLOCK_BYTES
-            + self.blocks.len() * size_of::<BlockMeta>()
+            + self.blocks.len() * (size_of::<BlockMeta>() + 2 * size_of::<u32>())
             + self.blocks.iter().map(text).sum::<usize>()
     }
+}
+
+fn decode_checks(key: &str, checks: &[u8], n_blocks: usize) -> Result<(Vec<u32>, Vec<u32>)> {
+    let mut cursor = Cursor::new(key, checks);
+    let pairs = (0..n_blocks).map(|_| Ok((cursor.u32()?, cursor.u32()?)));
+    let (first_rows, checksums): (Vec<u32>, Vec<u32>) = pairs.collect::<Result<_>>()?;
+    if !cursor.is_empty()
+        || first_rows.first() != Some(&0)
+        || !first_rows.is_sorted_by(|a, b| a < b)
+    {
+        return Err(corrupt(
+            key,
+            "first rows of id blocks",
+            "one each, ascending",
+            "others",
+        ));
+    }
+    Ok((first_rows, checksums))
+}
+
+/// The first row of each block, if the size of a block shows how many ids it has.
+fn first_rows_by_size(kind: IdKind, blocks: &[BlockMeta]) -> Vec<u32> {
+    let id_bytes = match kind {
+        IdKind::Uint => 8,
+        IdKind::Uuid => 16,
+        IdKind::String => return Vec::new(),
+    };
+    let first_rows = blocks.iter().scan(0_u32, |next_row, meta| {
+        // A count, then for each id its bytes and its row.
+        let n_ids = (meta.range.end - meta.range.start).saturating_sub(4) / (id_bytes + 4);
+        Some(std::mem::replace(
+            next_row,
+            next_row.saturating_add(n_ids as u32),
+        ))
+    });
+    first_rows.collect()
 }
 
 fn decode_id(key: &str, kind: IdKind, bytes: &[u8]) -> Result<DocId> {
@@ -287,11 +343,14 @@ pub(super) fn build(
     kind: IdKind,
     chunks: &[RecordBatch],
     section_offset: u64,
+    block_bytes: usize,
 ) -> (Vec<u8>, IdDirectory) {
     let rows = chunks.iter().map(|chunk| chunk.num_rows() as u64).sum();
-    let mut filter = IdFilter::new(rows);
+    let mut directory = IdDirectory {
+        filter: IdFilter::new(rows),
+        ..IdDirectory::empty(kind)
+    };
     let mut section = Vec::new();
-    let mut blocks = Vec::new();
     let mut open_block = OpenBlock::default();
     let mut row = 0_u32;
     for chunk in chunks {
@@ -299,9 +358,9 @@ pub(super) fn build(
         for at_row in 0..ids.len() {
             let id = rows::id_at(ids, at_row);
             with_bytes(&id, |bytes| {
-                filter.insert(bytes);
-                if open_block.bytes() + bytes.len() + 8 > ID_BLOCK_BYTES_MAX {
-                    open_block.close(kind, section_offset, &mut section, &mut blocks);
+                directory.filter.insert(bytes);
+                if open_block.bytes() + bytes.len() + 8 > block_bytes {
+                    open_block.close(section_offset, &mut section, &mut directory);
                 }
                 open_block.push(bytes, row);
             });
@@ -309,12 +368,7 @@ pub(super) fn build(
             row += 1;
         }
     }
-    open_block.close(kind, section_offset, &mut section, &mut blocks);
-    let directory = IdDirectory {
-        kind,
-        filter,
-        blocks,
-    };
+    open_block.close(section_offset, &mut section, &mut directory);
     (section, directory)
 }
 
@@ -339,26 +393,24 @@ impl OpenBlock {
         self.rows.push(row);
     }
 
-    fn close(
-        &mut self,
-        kind: IdKind,
-        section_offset: u64,
-        section: &mut Vec<u8>,
-        blocks: &mut Vec<BlockMeta>,
-    ) {
+    fn close(&mut self, section_offset: u64, section: &mut Vec<u8>, directory: &mut IdDirectory) {
         let Some(first_id) = self.first_id.take() else {
             return;
         };
         let block = std::mem::take(self);
-        let start = section_offset + section.len() as u64;
+        let start = section.len();
         section.extend_from_slice(&(block.rows.len() as u32).to_le_bytes());
-        if kind == IdKind::String {
+        if directory.kind == IdKind::String {
             section.extend(block.ends.iter().flat_map(|end| end.to_le_bytes()));
         }
         section.extend_from_slice(&block.ids);
         section.extend(block.rows.iter().flat_map(|row| row.to_le_bytes()));
-        let range = start..section_offset + section.len() as u64;
-        blocks.push(BlockMeta { first_id, range });
+        let range = section_offset + start as u64..section_offset + section.len() as u64;
+        directory.blocks.push(BlockMeta { first_id, range });
+        directory.first_rows.extend(block.rows.first());
+        directory
+            .checksums
+            .extend(section.get(start..).map(crc32c::crc32c));
     }
 }
 

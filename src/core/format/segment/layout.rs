@@ -17,7 +17,11 @@ use crate::vector::rabitq::{RowCodeBits, scan_bytes};
 const GROUP_ROWS: u64 = 131_072;
 /// The share of a full-text attribute in the unexplained bytes of a file, relative to another string.
 const TEXT_WEIGHT: f64 = 10.0;
-/// The share of a text index that its dictionary takes.
+/// The same of sparse vectors.
+const SPARSE_WEIGHT: f64 = 3.0;
+/// The size of the positions, relative to the rest of a text index.
+const POSITIONS_SHARE: f64 = 0.5;
+/// The share of that rest which the dictionary takes.
 const DICTIONARY_SHARE: f64 = 0.2;
 
 /// A kind of data in a segment.
@@ -33,6 +37,8 @@ pub enum Region {
     ScanCodes(AttrId),
     /// The row codes of all clusters.
     RowCodes(AttrId),
+    /// The positions of a text index.
+    Positions(AttrId),
     /// The posting lists of a text index.
     Postings(AttrId),
     /// The term dictionary of a text index.
@@ -129,6 +135,10 @@ impl Layout {
             }
             if attribute.full_text.is_some() {
                 sections.push((
+                    Region::Positions(attr),
+                    Size::Share(TEXT_WEIGHT * POSITIONS_SHARE),
+                ));
+                sections.push((
                     Region::Postings(attr),
                     Size::Share(TEXT_WEIGHT * (1.0 - DICTIONARY_SHARE)),
                 ));
@@ -184,6 +194,7 @@ fn value_size(segment: &Segment, attribute: &AttributeSchema) -> Size {
         AttributeType::Scalar(ScalarType::Float) => Size::Fixed(n_present * 6.0),
         AttributeType::Scalar(ScalarType::Uuid) => Size::Fixed(n_present * 16.0),
         AttributeType::Scalar(ScalarType::Bool) => packed_size(2.0),
+        AttributeType::Sparse => Size::Share(SPARSE_WEIGHT),
         _ if attribute.filterable && attribute.full_text.is_none() => Size::Share(1.0),
         _ => Size::Share(TEXT_WEIGHT),
     }
@@ -226,7 +237,10 @@ fn file_order(region: Region) -> (u8, Option<AttrId>) {
         Region::Checksums(attr) | Region::ScanCodes(attr) | Region::RowCodes(attr) => {
             (1, Some(attr))
         }
-        Region::Postings(attr) | Region::Terms(attr) | Region::Lengths(attr) => (2, Some(attr)),
+        Region::Positions(attr)
+        | Region::Postings(attr)
+        | Region::Terms(attr)
+        | Region::Lengths(attr) => (2, Some(attr)),
         Region::Index(attr) => (3, Some(attr)),
         Region::Centroids(attr) => (4, Some(attr)),
     }
@@ -268,6 +282,7 @@ fn parse_region(section: &str) -> Option<Region> {
     };
     let text_region = |attr| match section.rsplit('.').next() {
         Some("dictionary") => Region::Terms(attr),
+        Some("positions" | "offsets") => Region::Positions(attr),
         Some("lengths") => Region::Lengths(attr),
         _ => Region::Postings(attr),
     };

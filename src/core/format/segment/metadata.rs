@@ -201,26 +201,35 @@ pub(super) fn field_id(field: &FieldRef) -> Option<u64> {
     field.metadata().get(layout::FIELD_ID_KEY)?.parse().ok()
 }
 
+/// The leaf columns of a root column.
+pub(super) fn leaves(metadata: &ParquetMetaData, root: usize) -> Range<usize> {
+    let schema = metadata.file_metadata().schema_descr();
+    // Only a map has more than one leaf, so the search is short.
+    let mut leaves =
+        (root..schema.num_columns()).filter(|leaf| schema.get_column_root_idx(*leaf) == root);
+    let start = leaves.next().unwrap_or(schema.num_columns());
+    let own_leaves =
+        (start..schema.num_columns()).take_while(|leaf| schema.get_column_root_idx(*leaf) == root);
+    start..start + own_leaves.count()
+}
+
 /// The uncompressed size of the given root columns across all row groups.
 pub(super) fn uncompressed_bytes(metadata: &ParquetMetaData, roots: &[usize]) -> u64 {
-    let schema = metadata.file_metadata().schema_descr();
-    let groups = metadata.row_groups().iter();
-    let columns = groups.flat_map(|group| group.columns().iter().enumerate());
+    let leaves = roots.iter().flat_map(|root| leaves(metadata, *root));
+    let columns = leaves.flat_map(|leaf| {
+        let groups = metadata.row_groups().iter();
+        groups.filter_map(move |group| group.columns().get(leaf))
+    });
     columns
-        .filter(|(leaf, _)| {
-            *leaf < schema.num_columns() && roots.contains(&schema.get_column_root_idx(*leaf))
-        })
-        .map(|(_, column)| u64::try_from(column.uncompressed_size()).unwrap_or(0))
+        .map(|column| u64::try_from(column.uncompressed_size()).unwrap_or(0))
         .fold(0, u64::saturating_add)
 }
 
 /// The byte ranges of a root column, one for each row group.
 pub(super) fn chunks(metadata: &ParquetMetaData, root: usize) -> Vec<Range<u64>> {
-    let schema = metadata.file_metadata().schema_descr();
-    let is_in_root = |leaf: &usize| schema.get_column_root_idx(*leaf) == root;
-    let leaves: Vec<usize> = (0..schema.num_columns()).filter(is_in_root).collect();
+    let leaves = leaves(metadata, root);
     let ranges = metadata.row_groups().iter().filter_map(|group| {
-        let columns = leaves.iter().filter_map(|leaf| group.columns().get(*leaf));
+        let columns = leaves.clone().filter_map(|leaf| group.columns().get(leaf));
         let ranges = columns.filter_map(|column| {
             let start = u64::try_from(
                 column
@@ -252,10 +261,7 @@ pub(super) fn pages(
             "others",
         )
     };
-    let schema = metadata.file_metadata().schema_descr();
-    let leaf = (0..schema.num_columns())
-        .find(|leaf| schema.get_column_root_idx(*leaf) == root)
-        .ok_or_else(invalid)?;
+    let leaf = leaves(metadata, root).next().ok_or_else(invalid)?;
     let mut pages = Vec::new();
     let mut group_start = 0_u32;
     for (position, group) in metadata.row_groups().iter().enumerate() {

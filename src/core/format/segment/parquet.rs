@@ -2,6 +2,7 @@
 //!
 //! Format: `docs/format/segment.md`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
@@ -20,12 +21,13 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
 use super::dialect::{Dialect, ELEMENT_FIELD, recorded_type, with_plain_lists};
+use super::grain::Grain;
 use super::row_groups;
 use crate::error::{Error, Result};
 use crate::rows::{self, layout, sparse};
-use crate::types::{AttributeType, NamespaceSchema, ScalarType, VectorElement};
+use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, VectorElement};
 
-/// Rows per page; a point read decodes a whole page for each row.
+/// The most rows of a page.
 const PAGE_ROWS: usize = 1_024;
 /// Maximum rows per row group.
 const GROUP_ROWS_MAX: usize = 128 << 10;
@@ -43,9 +45,10 @@ pub(super) fn write(
     chunks: &[RecordBatch],
     schema: &NamespaceSchema,
     dialect: Dialect,
+    grain: Grain,
 ) -> Result<Vec<u8>> {
     let stored_schema = Arc::new(dialect.file_schema(schema)?);
-    let mut properties = properties(schema)?;
+    let mut properties = properties(chunks, schema, grain)?;
     if dialect == Dialect::Iceberg {
         add_encoded_arrow_schema_to_metadata(&with_plain_lists(&stored_schema), &mut properties);
     }
@@ -72,16 +75,36 @@ fn write_error(error: ParquetError) -> Error {
     Error::internal("cannot write a segment").with_source(error)
 }
 
-fn properties(schema: &NamespaceSchema) -> Result<WriterProperties> {
+/// Whether the first rows of a column of strings fill a dictionary. The writer would give it up, but only after pages of its size.
+fn outgrows_dictionary(chunks: &[RecordBatch], attr: AttrId) -> bool {
+    let columns = chunks.iter().filter_map(|chunk| rows::column(chunk, attr));
+    let strings = columns.filter_map(|column| column.as_string_opt::<i32>());
+    let values: BTreeSet<&str> = strings.flatten().take(PAGE_ROWS).flatten().collect();
+    values.into_iter().map(str::len).sum::<usize>() > DICTIONARY_BYTES_MAX
+}
+
+fn properties(
+    chunks: &[RecordBatch],
+    schema: &NamespaceSchema,
+    grain: Grain,
+) -> Result<WriterProperties> {
     let zstd = Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(write_error)?);
     let mut properties = WriterProperties::builder()
         .set_created_by("elacsym".to_owned())
         .set_compression(zstd)
         .set_write_batch_size(PAGE_ROWS)
         .set_data_page_row_count_limit(PAGE_ROWS)
+        .set_data_page_size_limit(grain.page_bytes())
+        .set_key_value_metadata(grain.mark())
         .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .set_column_dictionary_enabled(ColumnPath::from(layout::ID_COLUMN), false);
+    for (name, attribute) in &schema.attributes {
+        if grain == Grain::Fine && outgrows_dictionary(chunks, attribute.id) {
+            properties =
+                properties.set_column_dictionary_enabled(ColumnPath::from(name.as_str()), false);
+        }
+    }
     for (name, attribute) in schema.vectors() {
         let AttributeType::Vector { dims, element } = attribute.kind else {
             continue;

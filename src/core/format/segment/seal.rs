@@ -12,6 +12,7 @@ use super::dialect::Dialect;
 use super::footer::{
     ColumnHead, FooterDraft, Head, RowOrder, names, section_name, text_section_name,
 };
+use super::grain::Grain;
 use super::sums::{BlockSums, SUM_BLOCK_BYTES};
 use super::vectors::{Page, VectorPages};
 use super::verify::{PLACEHOLDER_KEY, TextSums, mismatch, slice_file, verify, verify_documents};
@@ -179,7 +180,12 @@ fn write_documents(
     format_level: u16,
 ) -> Result<(Bytes, Head)> {
     let dialect = Dialect::at_level(format_level);
-    let file = Bytes::from(parquet::write(chunks, schema, dialect)?);
+    let file = Bytes::from(parquet::write(
+        chunks,
+        schema,
+        dialect,
+        Grain::at_level(format_level),
+    )?);
     let head = build_head(&file, chunks, schema)?;
     verify_documents(&file, head.clone(), chunks, schema)?;
     Ok((file, head))
@@ -213,6 +219,7 @@ pub(super) fn derive(
     };
     let parquet_metadata = metadata::decode(PLACEHOLDER_KEY, file.len() as u64, file.clone())?;
     let dialect = Dialect::of_file(parquet_metadata.schema());
+    let grain = Grain::of_file(parquet_metadata.metadata());
     let tail = metadata::tail_start(PLACEHOLDER_KEY, parquet_metadata.metadata())?;
     draft.part(
         names::PARQUET.to_owned(),
@@ -223,11 +230,14 @@ pub(super) fn derive(
         &BlockSums::of(file).encode(),
     );
 
-    let (mut index, directory) = ids::build(kind, chunks, 0);
+    let (mut index, directory) = ids::build(kind, chunks, 0, grain.id_block_bytes());
     let span = (0, index.len() as u64);
     draft.head.sections.insert(names::IDS.to_owned(), span);
     draft.part(names::ID_DIRECTORY.to_owned(), &directory.encode());
     draft.part(names::ID_FILTER.to_owned(), &directory.filter.encode());
+    if grain == Grain::Fine {
+        draft.part(names::ID_CHECKS.to_owned(), &directory.encode_checks());
+    }
     for attr in schema.system_attributes() {
         schedule::append(&mut draft, &mut index, chunks, attr)?;
     }
@@ -248,7 +258,13 @@ pub(super) fn derive(
     for (attr, text) in schema.texts() {
         if has_values(&draft.head, attr) {
             let sums;
-            (terms_start, sums) = add_text(&mut draft, &mut index, chunks, (attr, &text.analysis))?;
+            (terms_start, sums) = add_text(
+                &mut draft,
+                &mut index,
+                chunks,
+                (attr, &text.analysis),
+                grain,
+            )?;
             text_sums.insert(attr, sums);
         }
     }
@@ -482,11 +498,18 @@ fn add_text(
     index: &mut Vec<u8>,
     chunks: &[RecordBatch],
     (attr, analysis): (AttrId, &Analysis),
+    grain: Grain,
 ) -> Result<(usize, TextSums)> {
     let mut analyzer = Analyzer::new(analysis);
-    let index_draft = index::build_text(chunks, attr, index.len() as u64, |text, on_token| {
-        analyzer.each_token(text, on_token);
-    })?;
+    let index_draft = index::build_text(
+        chunks,
+        attr,
+        grain.text_detail(),
+        index.len() as u64,
+        |texts, on_token| {
+            analyzer.tokenize(texts, on_token);
+        },
+    )?;
     let mut lists_end = index.len();
     for (section, bytes) in index_draft.sections {
         draft.section(text_section_name(attr, section), index, &bytes);
@@ -498,7 +521,7 @@ fn add_text(
         format!("{}{}", names::TEXT, attr.0),
         &index_draft.index.encode(),
     );
-    Ok((lists_end, index_draft.sums))
+    Ok((lists_end, (index_draft.sums, index_draft.position_sum)))
 }
 
 /// The bytes of the vectors of a chunk, row by row; `None` for a row without one.

@@ -16,8 +16,8 @@ use crate::types::{AttrId, DistanceMetric, FooterRef, NamespaceSchema};
 /// Placeholder key in errors about files that are still being sealed.
 pub(super) const PLACEHOLDER_KEY: &str = "segment being sealed";
 
-/// Expected per-row checksums of a text index.
-pub(super) type TextSums = Vec<u64>;
+/// Expected checksums of a text index: of each row's tokens, and of all positions.
+pub(super) type TextSums = (Vec<u64>, u64);
 
 /// Reads the documents back and compares them with the rows. Decodes only the first few vectors, because sealing compares the
 /// raw bytes of all of them.
@@ -113,9 +113,10 @@ pub(super) fn verify(
         }
         verify_clusters(&footer, index, column.attr, schema.metric)?;
     }
-    for (attr, sums) in text_sums {
+    for (attr, (sums, position_sum)) in text_sums {
         let stored_index = footer.text(*attr).ok_or_else(|| mismatch("texts"))?;
         index::verify_text(stored_index, sums, index)?;
+        index::verify_positions(stored_index, *position_sum, index)?;
     }
     Ok(())
 }

@@ -1,9 +1,12 @@
-//! Text index builder. Uses about the size of the posting lists plus 60 bytes per distinct token.
+//! Text index builder. Uses about twice the size of the lists and positions, plus 100 bytes per distinct token.
 
 use arrow_array::RecordBatch;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::list::{put_list, put_varints};
+use super::phrase::PositionSections;
+use super::positions::{entry, put_positions};
+use super::verify::position_hash;
 use super::{TextIndex, TextSection};
 use crate::error::{Error, Result};
 use crate::index::build::Chunks;
@@ -11,6 +14,7 @@ use crate::index::cursor::{Reader, put_varint};
 use crate::index::dictionary::DictionaryWriter;
 use crate::index::postings::ListForm;
 use crate::rows::ScalarColumn;
+use crate::types::tokens::Occurrence;
 use crate::types::{AttrId, RowMap};
 
 /// A newly built text index: its directory and its sections, to be written consecutively.
@@ -22,6 +26,17 @@ pub struct TextDraft {
     pub index: TextIndex,
     /// The sum of each row's token hashes, for verifying the posting lists.
     pub sums: Vec<u64>,
+    /// The sum of the hashes of all occurrences, for verifying the positions.
+    pub position_sum: u64,
+}
+
+/// The facts that an index records of each token in each row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TextDetail {
+    /// The number of its occurrences.
+    Frequencies,
+    /// Their positions too.
+    Positions,
 }
 
 /// A token's postings, buffered as varints and decoded once at the end.
@@ -32,16 +47,22 @@ struct PostingsBuffer {
     /// The current row and its term frequency so far.
     row: u32,
     count: u32,
+    /// Each position as a varint, counted from the one before it in its row.
+    deltas: Vec<u8>,
+    last_position: usize,
 }
 
 impl PostingsBuffer {
-    fn add(&mut self, row: u32) {
-        if self.count > 0 && self.row == row {
-            self.count += 1;
-            return;
+    fn add(&mut self, row: u32, Occurrence { position, symbols }: Occurrence) {
+        if self.count == 0 || self.row != row {
+            self.close();
+            (self.row, self.last_position) = (row, 0);
         }
-        self.close();
-        (self.row, self.count) = (row, 1);
+        self.count += 1;
+        // If positions did not ascend, their verification fails.
+        let delta = position.saturating_sub(self.last_position);
+        put_varint(&mut self.deltas, entry(delta, symbols));
+        self.last_position = position;
     }
 
     fn close(&mut self) {
@@ -67,14 +88,16 @@ impl PostingsBuffer {
     }
 }
 
-/// Builds the text index of an attribute over `chunks`, with sections starting at file offset `start`. `tokenize` is the tokenizer.
+/// Builds the text index of an attribute over `chunks`, with sections starting at file offset `start`. `tokenize` yields the
+/// tokens of a row's texts with their positions.
 ///
 /// Errors: `Internal` if the row or token count overflows `u32`.
 pub fn build_text(
     chunks: &[RecordBatch],
     attr: AttrId,
+    detail: TextDetail,
     start: u64,
-    mut tokenize: impl FnMut(&str, &mut dyn FnMut(&str)),
+    mut tokenize: impl FnMut(&[&str], &mut dyn FnMut(&str, Occurrence)),
 ) -> Result<TextDraft> {
     let columns = Chunks::new(chunks, attr);
     let overflow_error = || Error::internal("too many rows or tokens for a text index");
@@ -84,9 +107,10 @@ pub fn build_text(
     let mut buffers: Vec<PostingsBuffer> = Vec::new();
     let mut lengths: Vec<u32> = Vec::with_capacity(columns.n_rows);
     let mut sums: Vec<u64> = Vec::with_capacity(columns.n_rows);
+    let (mut position_sum, mut row_texts) = (0_u64, Vec::new());
     columns.each_row(|row, column, slots| {
         let (mut length, mut sum) = (0_u32, 0_u64);
-        let mut add_token = |token: &str| {
+        let mut add_token = |token: &str, occurrence: Occurrence| {
             length = length.saturating_add(1);
             let (token_id, hash) = match token_ids.get(token) {
                 Some(entry) => *entry,
@@ -98,14 +122,15 @@ pub fn build_text(
                 }
             };
             sum = sum.wrapping_add(hash);
+            position_sum = position_sum.wrapping_add(position_hash(hash, row as u32, occurrence));
             if let Some(buffer) = buffers.get_mut(token_id as usize) {
-                buffer.add(row as u32);
+                buffer.add(row as u32, occurrence);
             }
         };
         if let Some(ScalarColumn::String(texts)) = column {
-            for slot in slots {
-                tokenize(texts.value(slot), &mut add_token);
-            }
+            row_texts.clear();
+            row_texts.extend(slots.map(|slot| texts.value(slot)));
+            tokenize(&row_texts, &mut add_token);
         }
         lengths.push(length);
         sums.push(sum);
@@ -117,11 +142,13 @@ pub fn build_text(
     let mut writer = DictionaryWriter::default();
     let length = |row: u32| lengths.get(row as usize).copied().unwrap_or(0);
     let (mut rows, mut counts) = (Vec::new(), Vec::new());
+    let (mut positions, mut offsets) = (Vec::new(), 0_u32.to_le_bytes().to_vec());
     for (token, (token_id, _)) in tokens {
         if let Some(buffer) = buffers.get_mut(token_id as usize) {
             buffer.drain_into(&mut rows, &mut counts)?;
-            buffer.bytes = Vec::new();
+            put_positions(&mut positions, &counts, &std::mem::take(buffer).deltas);
         }
+        offsets.extend((positions.len() as u32).to_le_bytes());
         writer.push_list(token.as_bytes(), rows.len(), |out, is_inline| {
             if is_inline {
                 put_varints(out, None, &rows, &counts)
@@ -131,6 +158,24 @@ pub fn build_text(
             Ok(ListForm::Varints)
         })?;
     }
+    let mut sections = Vec::new();
+    let offsets_start = start + positions.len() as u64;
+    // Without them, phrases are read from the texts.
+    let position_sections = (detail == TextDetail::Positions
+        && u32::try_from(positions.len()).is_ok())
+    .then(|| PositionSections {
+        positions: start..offsets_start,
+        offsets: offsets_start..offsets_start + offsets.len() as u64,
+    });
+    if position_sections.is_some() {
+        sections.extend([
+            (TextSection::Positions, positions),
+            (TextSection::Offsets, offsets),
+        ]);
+    }
+    let start = position_sections
+        .as_ref()
+        .map_or(start, |sections| sections.offsets.end);
     let mut middle = start;
     let (entries, lists, dictionary) = writer.finish(|entries, lists| {
         middle = start + entries + lists;
@@ -146,15 +191,18 @@ pub fn build_text(
         width,
         lengths: middle..middle + lengths.len() as u64,
         dictionary,
+        positions: position_sections,
     };
+    sections.extend([
+        (TextSection::Lists, lists),
+        (TextSection::Dictionary, entries),
+        (TextSection::Lengths, lengths),
+    ]);
     Ok(TextDraft {
-        sections: vec![
-            (TextSection::Lists, lists),
-            (TextSection::Dictionary, entries),
-            (TextSection::Lengths, lengths),
-        ],
+        sections,
         index,
         sums,
+        position_sum,
     })
 }
 

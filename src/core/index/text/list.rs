@@ -141,6 +141,11 @@ impl Block {
             .unwrap_or_default()
     }
 
+    /// Skips some of its rows.
+    pub(super) fn skip(&mut self, n_rows: usize) {
+        self.first_offset += n_rows;
+    }
+
     /// Skips the rows before `row`.
     pub(super) fn skip_to(&mut self, row: u32) {
         if self.rows().first().is_some_and(|first| *first < row) {

@@ -5,9 +5,11 @@ use std::ops::Range;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 
-use super::{Postings, TextIndex, build_text};
+use super::{Postings, TextDetail, TextIndex, build_text};
 use crate::error::{Error, Result};
+use crate::filter::{RowMask, TokenTest};
 use crate::types::AttrId;
+use crate::types::tokens::Occurrence;
 
 /// A text index in memory.
 #[derive(Debug, Clone)]
@@ -21,9 +23,9 @@ impl TextInMemory {
     pub fn of(
         chunks: &[RecordBatch],
         attr: AttrId,
-        tokenize: impl FnMut(&str, &mut dyn FnMut(&str)),
+        tokenize: impl FnMut(&[&str], &mut dyn FnMut(&str, Occurrence)),
     ) -> Result<Self> {
-        let draft = build_text(chunks, attr, 0, tokenize)?;
+        let draft = build_text(chunks, attr, TextDetail::Positions, 0, tokenize)?;
         let sections: Vec<u8> = draft
             .sections
             .into_iter()
@@ -52,6 +54,27 @@ impl TextInMemory {
             )
         };
         search().map_err(unreadable_error)
+    }
+
+    /// The rows that pass a test with the analysis of this index; `None` for a phrase if it has no positions. Errors: as `postings`.
+    pub fn matching(&self, test: &TokenTest) -> Result<Option<RowMask>> {
+        let (tokens, prefix) = test.terms();
+        let Some(phrase) = test.phrase() else {
+            let matches = self
+                .postings(&tokens, prefix)?
+                .matching(test.requires_all());
+            return matches.map(Some).map_err(unreadable_error);
+        };
+        let search = || {
+            let blocks = self.read_ranges(self.index.phrase_blocks(&tokens, prefix));
+            let Some(found) = self.index.find_phrase(&tokens, prefix, &blocks)? else {
+                return Ok(RowMask::none(self.index.n_rows()));
+            };
+            let completions = self.read_range(&found.completion_positions());
+            found.matching(&phrase, &self.read_ranges(found.pieces()), &completions)
+        };
+        let matches = self.index.has_positions().then(search);
+        matches.transpose().map_err(unreadable_error)
     }
 
     /// Lists the terms that start with one of `prefixes` and pass `keep`. Errors: as `postings`.

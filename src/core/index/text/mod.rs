@@ -1,4 +1,4 @@
-//! The full-text inverted index: posting lists with term frequencies, and each row's field length.
+//! The full-text inverted index: posting lists with term frequencies, their positions, and each row's field length.
 //!
 //! Owns: list encoding, building, verification, scoring and top-k search. Tokens use the ordinary term dictionary with their
 //! own list format. A search loads whole lists up front, then runs without waiting for IO.
@@ -10,6 +10,8 @@ mod build;
 mod cursor;
 mod list;
 mod memory;
+mod phrase;
+mod positions;
 mod postings;
 mod score;
 mod search;
@@ -22,12 +24,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-pub use build::{TextDraft, build_text};
+pub use build::{TextDetail, TextDraft, build_text};
 pub use memory::TextInMemory;
+pub use phrase::PhraseTokens;
 pub use postings::{Corpus, Postings};
 pub use score::Scorer;
-pub use verify::verify_text;
+pub use verify::{verify_positions, verify_text};
 
+use self::phrase::{OFFSET_BYTES, PositionSections};
 use super::cursor::{Reader, corrupt, put_varint};
 use super::dictionary::{self, Dictionary, KeyRange};
 use super::postings::ListForm;
@@ -42,6 +46,10 @@ pub enum TextSection {
     Lists,
     /// The token count of each row.
     Lengths,
+    /// The positions of each token. Older indexes lack them.
+    Positions,
+    /// The start of those of each token.
+    Offsets,
 }
 
 impl TextSection {
@@ -51,6 +59,8 @@ impl TextSection {
             Self::Dictionary => "dictionary",
             Self::Lists => "lists",
             Self::Lengths => "lengths",
+            Self::Positions => "positions",
+            Self::Offsets => "offsets",
         }
     }
 }
@@ -66,6 +76,7 @@ pub struct TextIndex {
     width: u8,
     lengths: Range<u64>,
     dictionary: Dictionary,
+    positions: Option<PositionSections>,
 }
 
 /// The location of a posting list; short ones are inline.
@@ -118,6 +129,11 @@ impl TextIndex {
 
     /// The distinct dictionary blocks that may contain the sorted `tokens` or match `prefix`.
     pub fn blocks(&self, tokens: &[Box<str>], prefix: Option<&str>) -> Vec<Range<u64>> {
+        let blocks = self.query_blocks(tokens, prefix).into_iter();
+        blocks.map(|block| self.dictionary.range(block)).collect()
+    }
+
+    fn query_blocks(&self, tokens: &[Box<str>], prefix: Option<&str>) -> Vec<usize> {
         let token_blocks = tokens
             .iter()
             .filter_map(|token| self.dictionary.block_for_key(token.as_bytes()));
@@ -128,8 +144,7 @@ impl TextIndex {
             .collect();
         blocks.sort_unstable();
         blocks.dedup();
-        let ranges = blocks.into_iter().map(|block| self.dictionary.range(block));
-        ranges.collect()
+        blocks
     }
 
     /// Looks up the sorted `tokens` and `prefix`. `blocks` holds the ranges from [`Self::blocks`] with their bytes.
@@ -143,13 +158,9 @@ impl TextIndex {
         let mut term_infos = TermInfos::default();
         for token in tokens {
             let key = token.as_bytes();
-            let key_range = KeyRange {
-                start_key: key.to_vec(),
-                end_key: Some([key, &[0]].concat()),
-            };
             let mut location = None;
             if let Some(block) = self.dictionary.block_for_key(key) {
-                self.walk(block, &key_range, blocks, |_, term_info| {
+                self.walk(block, &KeyRange::only(key), blocks, |_, _, term_info| {
                     location = Some(term_info)
                 })?;
             }
@@ -159,7 +170,7 @@ impl TextIndex {
             let keys = KeyRange::prefix(prefix.as_bytes());
             let mut prefix_matches = Vec::new();
             for block in self.dictionary.blocks(&keys) {
-                self.walk(block, &keys, blocks, |_, term_info| {
+                self.walk(block, &keys, blocks, |_, _, term_info| {
                     prefix_matches.push(term_info)
                 })?;
             }
@@ -170,11 +181,6 @@ impl TextIndex {
 
     /// The distinct dictionary blocks that may contain a token with one of the ascending `prefixes`.
     pub fn blocks_with_prefixes(&self, prefixes: &[String]) -> Vec<Range<u64>> {
-        let blocks = self.block_numbers(prefixes).into_iter();
-        blocks.map(|block| self.dictionary.range(block)).collect()
-    }
-
-    fn block_numbers(&self, prefixes: &[String]) -> Vec<usize> {
         let keys = prefixes
             .iter()
             .map(|prefix| KeyRange::prefix(prefix.as_bytes()));
@@ -184,6 +190,9 @@ impl TextIndex {
         blocks.sort_unstable();
         blocks.dedup();
         blocks
+            .into_iter()
+            .map(|block| self.dictionary.range(block))
+            .collect()
     }
 
     /// Lists the tokens that pass `keep` and start with one of `prefixes`, which are ascending and no prefixes of each other.
@@ -194,34 +203,42 @@ impl TextIndex {
         blocks: &[(Range<u64>, Bytes)],
         keep: impl Fn(&str) -> bool,
     ) -> Result<Vec<Box<str>>> {
-        let has_prefix = |term: &&str| {
-            let n_before = prefixes.partition_point(|prefix| prefix.as_str() <= *term);
-            let last_before = n_before.checked_sub(1).and_then(|last| prefixes.get(last));
-            last_before.is_some_and(|prefix| term.starts_with(prefix))
-        };
-        let (all_keys, mut terms) = (KeyRange::all(), Vec::new());
-        for block in self.block_numbers(prefixes) {
-            self.walk(block, &all_keys, blocks, |key, _| {
-                let term = str::from_utf8(key).ok().filter(has_prefix);
-                terms.extend(term.filter(|term| keep(term)).map(Box::from));
-            })?;
+        let mut terms = Vec::new();
+        for prefix in prefixes {
+            let keys = KeyRange::prefix(prefix.as_bytes());
+            for block in self.dictionary.blocks(&keys) {
+                let bytes = self.block_bytes(block, blocks)?;
+                self.dictionary.walk_in(block, &keys, bytes, |key, _| {
+                    let term = str::from_utf8(key).ok();
+                    terms.extend(term.filter(|term| keep(term)).map(Box::from));
+                    Ok(true)
+                })?;
+            }
         }
         Ok(terms)
     }
 
+    fn block_bytes<'a>(
+        &self,
+        block: usize,
+        blocks: &'a [(Range<u64>, Bytes)],
+    ) -> Result<&'a Bytes> {
+        let range = self.dictionary.range(block);
+        let loaded_block = blocks.iter().find(|(other, _)| *other == range);
+        let (_, bytes) =
+            loaded_block.ok_or_else(|| corrupt("block of tokens", "its bytes", "none"))?;
+        Ok(bytes)
+    }
+
+    /// Calls `visit` with the key, the ordinal and the list of each entry of a block that is within `keys`.
     fn walk(
         &self,
         block: usize,
         keys: &KeyRange,
         blocks: &[(Range<u64>, Bytes)],
-        mut visit: impl FnMut(&[u8], (u32, ListLocation)),
+        mut visit: impl FnMut(&[u8], u32, (u32, ListLocation)),
     ) -> Result<()> {
-        let range = self.dictionary.range(block);
-        let loaded_block = blocks
-            .iter()
-            .find(|(loaded_range, _)| *loaded_range == range);
-        let (_, bytes) =
-            loaded_block.ok_or_else(|| corrupt("block of tokens", "its bytes", "none"))?;
+        let bytes = self.block_bytes(block, blocks)?;
         self.dictionary.walk_in(block, keys, bytes, |key, entry| {
             if entry.count == 0 || entry.count > self.n_rows {
                 return Err(corrupt("rows of a token", self.n_rows, entry.count));
@@ -235,7 +252,7 @@ impl TextIndex {
                     return Err(corrupt("form of a list", "0", "1"));
                 }
             };
-            visit(key, (entry.count, location));
+            visit(key, entry.ordinal, (entry.count, location));
             Ok(true)
         })
     }
@@ -273,6 +290,21 @@ impl TextIndex {
         );
         let dictionary = Dictionary::decode(&mut reader, entries, lists)?;
         reader.end()?;
+        let positions = match locate_section(TextSection::Positions) {
+            Ok(positions) => {
+                let offsets = locate_section(TextSection::Offsets)?;
+                let n_bytes = OFFSET_BYTES * (u64::from(dictionary.n_values()) + 1);
+                if offsets.end - offsets.start != n_bytes {
+                    return Err(corrupt(
+                        "offsets of positions",
+                        n_bytes,
+                        offsets.end - offsets.start,
+                    ));
+                }
+                Some(PositionSections { positions, offsets })
+            }
+            Err(_) => None,
+        };
         Ok(Self {
             n_rows,
             // Bounded by the row count.
@@ -281,6 +313,7 @@ impl TextIndex {
             width: width as u8,
             lengths,
             dictionary,
+            positions,
         })
     }
 

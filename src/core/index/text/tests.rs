@@ -11,13 +11,23 @@ use super::*;
 use crate::filter::RowMask;
 use crate::index::ScoredRow;
 use crate::rows::layout;
+use crate::types::tokens::Occurrence;
 use crate::types::{AttrId, AttributeType, Factor, FullText, NamespaceSchema, ScalarType};
 
 const ATTR: AttrId = AttrId(0);
 
 /// A whitespace tokenizer.
-fn cut(text: &str, each: &mut dyn FnMut(&str)) {
-    text.split_whitespace().for_each(each);
+fn cut(texts: &[&str], each: &mut dyn FnMut(&str, Occurrence)) {
+    let tokens = texts.iter().flat_map(|text| text.split_whitespace());
+    tokens.zip(0..).for_each(|(token, position)| {
+        each(
+            token,
+            Occurrence {
+                position,
+                ..Occurrence::default()
+            },
+        )
+    });
 }
 
 fn rows(texts: &[Option<String>]) -> RecordBatch {
@@ -33,7 +43,7 @@ fn rows(texts: &[Option<String>]) -> RecordBatch {
 /// Builds an index, and a file that holds it at a non-zero offset.
 fn made(texts: &[Option<String>]) -> (TextIndex, Bytes) {
     let chunks = [rows(texts)];
-    let draft = build_text(&chunks, ATTR, 100, cut).expect("built");
+    let draft = build_text(&chunks, ATTR, TextDetail::Positions, 100, cut).expect("built");
     let mut file = vec![7; 100];
     let mut places = Vec::new();
     for (section, bytes) in draft.sections {
@@ -50,6 +60,7 @@ fn made(texts: &[Option<String>]) -> (TextIndex, Bytes) {
     let index = index.expect("decodes");
     assert_eq!(index, draft.index);
     verify_text(&index, &draft.sums, &file).expect("proved");
+    verify_positions(&index, draft.position_sum, &file).expect("proved");
     (index, file)
 }
 
@@ -326,14 +337,26 @@ fn text_index_fails_verification_against_different_tokens_or_lengths() {
     let texts = |last: &str| ["a b", "a", "", last].map(|text| Some(text.to_owned()));
     let (index, file) = made(&texts("b b c"));
     for (other, is_alike) in [("c b b", true), ("b c c", false), ("b b", false)] {
-        let draft = build_text(&[rows(&texts(other))], ATTR, 0, cut).expect("built");
+        let draft =
+            build_text(&[rows(&texts(other))], ATTR, TextDetail::Positions, 0, cut).expect("built");
         let proved = verify_text(&index, &draft.sums, &file);
         assert_eq!(proved.is_ok(), is_alike, "{other}");
+        assert!(
+            verify_positions(&index, draft.position_sum, &file).is_err(),
+            "{other}"
+        );
     }
     // Corrupt only the lengths.
     let mut damaged = file.to_vec();
     damaged[index.lengths().start as usize] += 1;
-    let draft = build_text(&[rows(&texts("b b c"))], ATTR, 0, cut).expect("built");
+    let draft = build_text(
+        &[rows(&texts("b b c"))],
+        ATTR,
+        TextDetail::Positions,
+        0,
+        cut,
+    )
+    .expect("built");
     assert!(verify_text(&index, &draft.sums, &damaged.into()).is_err());
 }
 

@@ -6,24 +6,19 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::list::{Block, List};
+use super::positions::entry;
 use super::{ListLocation, Postings, TextIndex};
 use crate::error::Result;
 use crate::index::dictionary::KeyRange;
 use crate::index::verify::mismatch;
+use crate::types::tokens::Occurrence;
 
 /// Verifies all postings against the tokenizer's output, the field lengths against the term frequencies, and the block bounds.
 /// `file` is the index file; `expected` holds the sum of each row's token hashes.
 ///
 /// Errors: `Internal` on a mismatch; from reading.
 pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<()> {
-    let slice_file = |range: Range<u64>| {
-        let range = range.start as usize..range.end as usize;
-        if range.end <= file.len() && range.start <= range.end {
-            Ok(file.slice(range))
-        } else {
-            Err(mismatch("length of the file"))
-        }
-    };
+    let slice_file = |range| slice(file, range);
     let lengths = slice_file(index.lengths())?;
     let postings = Postings::open(index, super::TermInfos::default(), &[], lengths)?;
     // Each row's hash sum and token count according to the lists.
@@ -56,7 +51,7 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
             block_index,
             &KeyRange::all(),
             &[(range, bytes)],
-            |_, term_info| locations.push(term_info),
+            |_, _, term_info| locations.push(term_info),
         )?;
         for (hash, (count, location)) in hashes.into_iter().zip(locations) {
             let length = |row| postings.length(row);
@@ -107,5 +102,54 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
         Ok(())
     } else {
         Err(mismatch("sums of lengths"))
+    }
+}
+
+/// Verifies the positions, if the index has any. `expected` is the sum of the hashes of all occurrences.
+///
+/// Errors: as [`verify_text`].
+pub fn verify_positions(index: &TextIndex, expected: u64, file: &Bytes) -> Result<()> {
+    if !index.has_positions() {
+        return Ok(());
+    }
+    let (all_keys, mut sum) = (KeyRange::all(), 0_u64);
+    for block in index.dictionary.blocks(&all_keys) {
+        let ranges = index.located_block_ranges(block).into_iter();
+        let blocks = ranges.map(|range| Ok((range.clone(), slice(file, range)?)));
+        let (blocks, mut tokens) = (blocks.collect::<Result<Vec<_>>>()?, Vec::new());
+        index.locate(block, &all_keys, &blocks, |key, token| {
+            tokens.push((xxh3_64(key), token))
+        })?;
+        for (hash, token) in tokens {
+            let bytes = slice(file, token.positions.clone())?;
+            let mut cursor =
+                token.cursor(index.n_rows, |range| slice(file, range.clone()), &bytes)?;
+            let mut next_row = 0;
+            while let Some(row) = cursor.seek(next_row)? {
+                cursor.each_occurrence(|occurrence| {
+                    sum = sum.wrapping_add(position_hash(hash, row, occurrence));
+                })?;
+                next_row = row + 1;
+            }
+        }
+    }
+    (sum == expected)
+        .then_some(())
+        .ok_or_else(|| mismatch("positions of tokens"))
+}
+
+/// Hashes an occurrence of a token, so that no exchange of rows or positions leaves a sum as it is.
+pub(super) fn position_hash(token_hash: u64, row: u32, occurrence: Occurrence) -> u64 {
+    let place = u64::from(row).rotate_left(24) ^ entry(occurrence.position, occurrence.symbols);
+    let product = u128::from(token_hash ^ place) * 0x9e37_79b9_7f4a_7c15;
+    (product >> 64) as u64 ^ product as u64
+}
+
+fn slice(file: &Bytes, range: Range<u64>) -> Result<Bytes> {
+    let range = range.start as usize..range.end as usize;
+    if range.end <= file.len() && range.start <= range.end {
+        Ok(file.slice(range))
+    } else {
+        Err(mismatch("length of the file"))
     }
 }

@@ -7,6 +7,8 @@
 
 mod bind;
 #[cfg(test)]
+mod phrase_tests;
+#[cfg(test)]
 mod tests;
 mod text;
 

@@ -23,7 +23,9 @@ pub(super) const TAIL_SELECTIVITY: f64 = 0.1;
 /// Stand-ins for scattered rows or clusters; more touch nearly every block anyway.
 const DRAWS_MAX: f64 = 512.0;
 const PAGE_ROWS: f64 = 1_024.0;
-const ID_BLOCK_BYTES: f64 = 65_536.0;
+/// The stored size of a full page of documents.
+const PAGE_BYTES: f64 = 6_144.0;
+const ID_BLOCK_BYTES: f64 = 8_192.0;
 const DICTIONARY_BLOCK_BYTES: f64 = 16_384.0;
 const DICTIONARY_ENTRY_BYTES: f64 = 16.0;
 /// Small clusters are fetched in runs of this size.
@@ -182,22 +184,25 @@ impl<'a> SegmentModel<'a> {
             }
             BoundFilter::Not(child) => return self.leaves(child, is_cached, residual),
             BoundFilter::Tokens { attr, test } => {
-                let tokens: Vec<Box<str>> = test
-                    .asked
-                    .counts()
-                    .into_iter()
-                    .map(|(token, _)| token)
-                    .collect();
+                let (tokens, prefix) = test.terms();
                 if !is_cached {
-                    self.postings(
-                        *attr,
-                        &tokens,
-                        test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
-                    );
+                    self.postings(*attr, &tokens, prefix);
                 }
-                return residual
-                    .attrs
-                    .extend((!test.ignores_positions()).then_some(attr));
+                let positions = Region::Positions(*attr);
+                if !test.ignores_positions() && self.trace.layout.bytes(positions) == 0 {
+                    residual.attrs.insert(*attr);
+                } else if !test.ignores_positions() && !is_cached {
+                    let read = |token: &str| {
+                        self.trace.read_at(
+                            positions,
+                            dictionary_position(token),
+                            self.rows * word_share(token),
+                        )
+                    };
+                    let reads = tokens.iter().filter_map(|token| read(token)).collect();
+                    self.trace.read(Stage::Lists, Unit::Pieces, reads);
+                }
+                return;
             }
             leaf if is_id_leaf(leaf) => {
                 let reads = self.scattered_reads(
@@ -398,8 +403,10 @@ impl<'a> SegmentModel<'a> {
     ) -> SearchWork {
         let (reader, column) = (self.trace.reader, Region::Column(Some(attr)));
         let (scan, codes) = (Region::ScanCodes(attr), Region::RowCodes(attr));
-        let index_candidates = self.indexed_matches
-            * ((INDEX_RERANK_ROWS + INDEX_RERANK_FACTOR * k) / total_matching).min(1.0);
+        // Fewer matches lie further apart, so that their codes tell more of them apart.
+        let n_candidates = (INDEX_RERANK_ROWS + INDEX_RERANK_FACTOR * k)
+            * (self.indexed_matches / self.rows).powf(0.25);
+        let index_candidates = self.indexed_matches * (n_candidates / total_matching).min(1.0);
         let matching = match self.indexed_matches {
             0.0 => matching,
             indexed_matches => (matching - indexed_matches).floor().max(0.0),
@@ -501,7 +508,7 @@ impl<'a> SegmentModel<'a> {
         let are_implied = self.trace.reader.consecutive_ids().is_some();
         let n_reads = if are_implied { 0.0 } else { n_rows };
         let reads = self.scattered_reads(Region::Ids, n_reads, ID_BLOCK_BYTES);
-        self.trace.read(Stage::Candidates, Unit::Pieces, reads);
+        self.trace.read(Stage::Candidates, Unit::Bytes, reads);
     }
 
     /// Reads the pages of `n_rows` scattered rows.
@@ -519,7 +526,7 @@ impl<'a> SegmentModel<'a> {
             let pages = self.scattered_reads(
                 region,
                 n_rows,
-                (row_bytes * PAGE_ROWS).min(4.0 * ID_BLOCK_BYTES),
+                (row_bytes * PAGE_ROWS).min(PAGE_BYTES).max(row_bytes),
             );
             // A column chunk starts with its dictionary.
             let chunks = self

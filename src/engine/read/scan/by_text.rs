@@ -183,18 +183,18 @@ fn top_with_ties(
     live_mask: &RowMask,
     k: usize,
 ) -> Result<Candidates> {
-    let floor = clause.floor();
-    let mut matches = clause.postings(part)?.all(&clause.scorer, live_mask)?;
-    matches.retain(|hit| hit.score >= floor);
-    if let Some(kth_index) = k
-        .checked_sub(1)
-        .filter(|kth_index| *kth_index < matches.len())
-    {
-        let mut scores: Vec<f64> = matches.iter().map(|hit| hit.score).collect();
-        let (_, kth_score, _) = scores.select_nth_unstable_by(kth_index, |a, b| b.total_cmp(a));
-        clause.raise_floor(*kth_score);
-        matches.retain(|hit| hit.score >= *kth_score);
+    let postings = clause.postings(part)?;
+    let best = |k, floor| postings.best(&clause.scorer, live_mask, k, floor);
+    // One more row shows whether any ties with the last.
+    let mut matches = best(k + 1, clause.floor())?;
+    if let Some(kth_score) = matches.get(k.wrapping_sub(1)).map(|hit| hit.score) {
+        clause.raise_floor(kth_score);
+        if matches.get(k).is_some_and(|hit| hit.score == kth_score) {
+            matches = best(usize::MAX, kth_score)?;
+        }
+        matches.retain(|hit| hit.score >= kth_score);
     }
+    matches.sort_unstable_by_key(|hit| hit.row);
     Ok(Candidates::from_clause(clause, &matches))
 }
 

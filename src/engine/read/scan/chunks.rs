@@ -1,7 +1,8 @@
 //! The chunks of the tail: their visible rows, and their division among threads.
 
+use super::chunk_text::ChunkText;
 use crate::error::Result;
-use crate::filter::{self, BoundFilter, RowMask};
+use crate::filter::{self, BoundFilter, RowMask, TokenTest};
 use crate::lsm::{Chunk, TailView};
 use crate::read::source::Source;
 use crate::rows;
@@ -50,10 +51,17 @@ pub(in crate::read) fn matching_in_chunk(
 ) -> Result<RowMask> {
     let mut mask = live_in_chunk(chunk, source);
     if let Some(filter) = filter {
-        mask.and(&filter::eval(
-            filter,
-            &rows::align(chunk.rows(), &source.schema)?,
-        ));
+        let mut failure = None;
+        let mut look_up = |attr, test: &TokenTest| {
+            let text = ChunkText::of(chunk, attr, test.analysis);
+            let matches = text.and_then(|text| text.index.matching(test));
+            matches.map_err(|error| failure = Some(error)).ok()?
+        };
+        let batch = rows::align(chunk.rows(), &source.schema)?;
+        mask.and(&filter::eval_with(filter, &batch, &mut look_up));
+        if let Some(error) = failure {
+            return Err(error);
+        }
     }
     Ok(mask)
 }

@@ -4,6 +4,7 @@
 //! then `filter.rs` and `tail.rs`.
 
 mod by_text;
+pub(super) mod chunk_text;
 pub(super) mod chunks;
 pub(super) mod filter;
 pub(super) mod plan;

@@ -100,7 +100,7 @@ fn estimate_costs(
     let lookup = |attr| footer.indexed(attr);
     let sources = Sources {
         lookup: &lookup,
-        is_known: &|leaf| is_id_leaf(leaf) || is_indexed_token_leaf(segment, leaf),
+        is_known: &|leaf| is_id_leaf(leaf) || is_indexed_token_leaf(segment, footer, leaf),
     };
     let (indexed_filter, residual_filter) = index::split(filter, sources);
     let index_estimate = indexed_filter

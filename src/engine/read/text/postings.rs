@@ -11,16 +11,14 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::boxed;
 use crate::error::{Error, Result};
-use crate::index::{Corpus, Postings, Scorer, TextInMemory};
-use crate::lsm::Chunk;
+use crate::index::{Corpus, Postings, Scorer};
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
 use crate::query::BoundQuery;
 use crate::query::score::TextClause;
+use crate::read::scan::chunk_text::ChunkText;
 use crate::read::scan::chunks::{live_in_chunk, split_among_threads};
 use crate::read::source::{Clause, Part, Source, Texts};
 use crate::segment::TextQuery;
-use crate::text::Analyzer;
-use crate::types::{Analysis, AttrId};
 
 /// Returns a copy of a source with the query's text clauses loaded. Errors: from the readers, naming the segment. Cancel safe.
 pub(in crate::read) async fn with_texts(source: &Source, query: &BoundQuery) -> Result<Source> {
@@ -189,25 +187,10 @@ fn chunk_postings(
 ) -> Result<(Vec<Postings>, Corpus)> {
     let (mut all_postings, mut corpus) = (Vec::with_capacity(part.len()), Corpus::default());
     for chunk in source.tail.chunks.get(part).unwrap_or_default() {
-        let index = chunk_text_index(chunk, text.attr, text.settings.analysis)?;
+        let index = &ChunkText::of(chunk, text.attr, text.settings.analysis)?.index;
         let postings = index.postings(&text.tokens, text.prefix.as_deref())?;
         corpus.add(&postings.count(&live_in_chunk(chunk, source))?);
         all_postings.push(postings);
     }
     Ok((all_postings, corpus))
-}
-
-/// The text index of a chunk, which is built on first use and dropped with the chunk.
-pub(super) fn chunk_text_index(
-    chunk: &Chunk,
-    attr: AttrId,
-    analysis: Analysis,
-) -> Result<Arc<TextInMemory>> {
-    chunk.derived((attr, analysis), || {
-        let mut analyzer = Analyzer::new(&analysis);
-        let rows = std::slice::from_ref(chunk.rows());
-        let index = TextInMemory::of(rows, attr, |text, each| analyzer.each_token(text, each))?;
-        let bytes = index.memory_bytes();
-        Ok((index, bytes))
-    })
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::postings::{chunk_text_index, has_match, load_clause};
+use super::postings::{has_match, load_clause};
 use crate::error::{Error, Result};
 use crate::index::Corpus;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
 use crate::query::score::TextClause;
+use crate::read::scan::chunk_text::ChunkText;
 use crate::read::source::{Clause, Part, Source};
 use crate::segment::TermTest;
 use crate::text::QueryTokens;
@@ -109,11 +110,17 @@ impl<'a> Vocabulary<'a> {
         let in_segments = stream::iter(scans)
             .buffered(SEGMENT_CONCURRENCY)
             .try_concat();
-        let (tail, prefixes) = (self.source.tail.clone(), or_all(prefixes));
+        let tail = self.source.tail.clone();
         let in_tail = self.source.compute.run_sized(tail.memory_bytes, move || {
             let chunks = tail.chunks.iter();
-            let terms = chunks
-                .map(|chunk| chunk_text_index(chunk, attr, analysis)?.terms(&prefixes, &*keep));
+            let terms = chunks.map(|chunk| {
+                let text = ChunkText::of(chunk, attr, analysis)?;
+                let other_spellings = text.other_spellings.iter().filter(|term| keep(term));
+                match &prefixes {
+                    Some(prefixes) => text.index.terms(prefixes, &*keep),
+                    None => Ok(other_spellings.cloned().collect()),
+                }
+            });
             terms.collect::<Result<Vec<_>>>()
         });
         let (mut terms, tail_terms) = future::try_join(in_segments, in_tail).await?;

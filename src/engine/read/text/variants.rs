@@ -1,9 +1,10 @@
 //! Finds the variants of a search's words that visible documents have.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures::future::try_join_all;
+use futures::future::{FutureExt, OptionFuture, try_join, try_join_all};
 
 use super::terms::Vocabulary;
 use crate::error::Result;
@@ -66,6 +67,8 @@ struct Lookup<'a> {
     /// The texts of those that a visible document has as typed.
     known_words: Vec<String>,
     counts: Counts,
+    /// The terms that may write any of the words, if all of them get variants.
+    stored_terms: Option<Vec<Box<str>>>,
 }
 
 /// Document frequencies.
@@ -97,8 +100,12 @@ impl Counts {
 impl<'a> Lookup<'a> {
     async fn start(source: &'a Source, attribute: &'a str, words: Vec<TypedWord>) -> Result<Self> {
         let vocabulary = Vocabulary::new(source, attribute)?;
-        let counts =
-            Counts::load(&vocabulary, words.iter().map(|word| &word.terms).collect()).await?;
+        let counts = Counts::load(&vocabulary, words.iter().map(|word| &word.terms).collect());
+        // Beside the counts, so that a first query waits for the dictionary once.
+        let all_terms =
+            (words.len() <= WORDS_MAX).then(|| stored_terms(&vocabulary, words.as_slice().into()));
+        let all_terms = OptionFuture::from(all_terms).map(Option::transpose);
+        let (counts, stored_terms) = try_join(counts, all_terms).await?;
         let mut known_words = Vec::new();
         for word in &words {
             let is_known = match (counts.of(&word.terms), &word.terms.prefix) {
@@ -113,6 +120,7 @@ impl<'a> Lookup<'a> {
             words,
             known_words,
             counts,
+            stored_terms,
         })
     }
 
@@ -125,7 +133,10 @@ impl<'a> Lookup<'a> {
             return Ok(Vec::new());
         }
         let words: Arc<[TypedWord]> = words.into();
-        let stored_terms = self.stored_terms(&words).await?;
+        let stored_terms = match &self.stored_terms {
+            Some(terms) => Cow::Borrowed(terms),
+            None => Cow::Owned(stored_terms(&self.vocabulary, Arc::clone(&words)).await?),
+        };
         let mut candidates = Vec::new();
         for word in words.iter() {
             let mut n_prefixes = 0;
@@ -175,21 +186,22 @@ impl<'a> Lookup<'a> {
             None => Ok(true),
         }
     }
+}
 
-    /// The distinct terms that may write the words, the shortest first.
-    async fn stored_terms(&self, words: &Arc<[TypedWord]>) -> Result<Vec<Box<str>>> {
-        let shared_words = Arc::clone(words);
-        let may_write = move |term: &str| may_write_any(&shared_words, term);
-        let mut terms = if self.vocabulary.size().await? <= WHOLE_DICTIONARY_TERMS_MAX {
-            self.vocabulary
-                .terms_with_other_spellings(may_write)
-                .await?
-        } else {
-            let prefixes = words.iter().flat_map(TypedWord::dictionary_prefixes);
-            self.vocabulary.terms(prefixes.collect(), may_write).await?
-        };
-        terms.sort_unstable_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
-        terms.dedup();
-        Ok(terms)
-    }
+/// The distinct terms that may write the words, the shortest first.
+async fn stored_terms(
+    vocabulary: &Vocabulary<'_>,
+    words: Arc<[TypedWord]>,
+) -> Result<Vec<Box<str>>> {
+    let shared_words = Arc::clone(&words);
+    let may_write = move |term: &str| may_write_any(&shared_words, term);
+    let mut terms = if vocabulary.size().await? <= WHOLE_DICTIONARY_TERMS_MAX {
+        vocabulary.terms_with_other_spellings(may_write).await?
+    } else {
+        let prefixes = words.iter().flat_map(TypedWord::dictionary_prefixes);
+        vocabulary.terms(prefixes.collect(), may_write).await?
+    };
+    terms.sort_unstable_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
+    terms.dedup();
+    Ok(terms)
 }

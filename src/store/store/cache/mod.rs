@@ -391,7 +391,7 @@ impl BlockCache {
         value
     }
 
-    /// Caches a filter result of size `bytes`, unless it is too large.
+    /// Caches a filter result or a derived value of size `bytes`, unless it is too large.
     pub fn keep_selected<T: Any + Send + Sync>(&self, key: &str, value: Arc<T>, bytes: u64) {
         if bytes <= self.0.selected_bytes_max {
             self.0.selected.insert(&key.into(), value, bytes);
@@ -399,6 +399,11 @@ impl BlockCache {
             self.0.metrics.selection_bytes.set(used_bytes as i64);
             self.0.reserve_for_values();
         }
+    }
+
+    /// Returns a small value that shares the memory of filter results, but not their count of hits.
+    pub fn derived<T: Any + Send + Sync>(&self, key: &str) -> Option<Arc<T>> {
+        self.0.selected.get(key)
     }
 
     /// Returns resident vector codes; `key` starts with their object's path.

@@ -126,7 +126,7 @@ impl BlockCache {
         self.read(file, ranges, Admission::Bypass).await
     }
 
-    /// Reads and caches ascending ranges that have their own checksums. Fetches only the ranges and small gaps between them.
+    /// Reads and caches ascending ranges that have their own checksums. Fetches only them, and gaps of up to `gap_bytes`.
     /// Ranges that the page cache holds evict nothing from memory: few are read twice, and caching one costs more than reading it.
     ///
     /// `sums` returns the crc32c of the uncached ranges, given their indexes in `ranges`, and runs concurrently with
@@ -137,6 +137,7 @@ impl BlockCache {
         &self,
         file: &CachedFile,
         ranges: &[Range<u64>],
+        gap_bytes: u64,
         sums: impl FnOnce(Vec<usize>) -> F,
     ) -> Result<Vec<Bytes>>
     where
@@ -167,8 +168,11 @@ impl BlockCache {
                 .iter()
                 .map(|index| ranges[*index].clone())
                 .collect();
-            let requests =
-                fetch::scattered_ranges(&self.0, file, &missing_ranges, RequestLimits::CACHE);
+            let limits = RequestLimits {
+                gap_bytes,
+                ..RequestLimits::CACHE
+            };
+            let requests = fetch::scattered_ranges(&self.0, file, &missing_ranges, limits);
             let (sums, fetched) = try_join(sums(missing_indexes.clone()), requests).await?;
             let mut sums = sums.into_iter();
             let should_cache = !(fetched.is_in_page_cache && self.0.memory.is_nearly_full());

@@ -4,6 +4,7 @@
 
 mod damage;
 mod iceberg;
+mod points;
 mod random;
 mod reads;
 mod reindex;

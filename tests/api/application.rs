@@ -1,0 +1,201 @@
+//! The cost of an application's requests: UUIDs, returned texts, rows that are not flushed, and a server's first query.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use elacsym::engine::EngineOptions;
+use elacsym::runtime::SeededEntropy;
+use elacsym::runtime::clock::sleep_ms;
+use elacsym::store::Bucket;
+use elacsym::store::object::ObjectBucket;
+use elacsym::types::Entropy;
+use serde_json::{Value, json};
+
+use super::cold::server;
+use super::rig::{QUERY, Rig};
+use super::text::ask;
+
+const SEGMENT_ROWS: u64 = 5_000;
+const SEGMENTS: u64 = 4;
+
+fn id(number: u64) -> String {
+    uuid::Uuid::from_u128(SeededEntropy::new(number).next_u128()).to_string()
+}
+
+/// A number below `end`, the small ones far more often.
+fn skewed(random: &SeededEntropy, end: u64) -> u64 {
+    let share = (random.next_u128() % 10_000) as f64 / 10_000.0;
+    (end as f64).powf(share) as u64
+}
+
+fn vector(number: u64) -> Vec<f64> {
+    Vec::from_iter((0..8).map(|at| ((number * 31 + at * number / 7) % 101) as f64))
+}
+
+fn upsert(numbers: impl Iterator<Item = u64>) -> Value {
+    let row = |number: u64| {
+        let random = SeededEntropy::new(!number);
+        let words = Vec::from_iter((0..55).map(|_| format!("word{}", skewed(&random, 20_000))));
+        let tenant = format!("t{}", skewed(&random, 300));
+        json!({"id": id(number), "vector": vector(number), "text": words.join(" "), "tenant": tenant, "at": number})
+    };
+    json!({
+        "upsert_rows": Vec::from_iter(numbers.map(row)),
+        "distance_metric": "euclidean_squared",
+        "schema": {"id": "uuid", "text": {"type": "string", "full_text_search": true}},
+    })
+}
+
+async fn load(rig: &Rig, numbers: Range<u64>) {
+    for start in numbers.clone().step_by(1_000) {
+        rig.write(upsert(start..numbers.end.min(start + 1_000)))
+            .await;
+    }
+}
+
+fn without_merges(options: &mut EngineOptions) {
+    options.compaction.enabled = false;
+}
+
+async fn unflushed_rows(rig: &Rig) -> u64 {
+    let stats = rig.get("/v1/namespaces/t/stats").await;
+    stats["tail"]["rows"].as_u64().expect("a number")
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_query_of_each_kind_keeps_to_its_round_trips_requests_and_bytes() {
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let rig = Rig::on(Arc::clone(&bucket), without_merges);
+    for start in (0..SEGMENTS).map(|segment| segment * SEGMENT_ROWS) {
+        load(&rig, start..start + SEGMENT_ROWS).await;
+        rig.post("flush").await;
+    }
+    let words = json!(["text", "BM25", "word3 word70 word900"]);
+    let phrase = json!(["text", "ContainsTokenSequence", "word3 word70"]);
+    let near = json!(["vector", "ANN", vector(77)]);
+    // The most round trips, requests and kB of the flushed namespace.
+    let kinds = [
+        ("vector", json!({"rank_by": near}), [4, 20, 5_300]),
+        (
+            "search box",
+            json!({"search": "word3 word70 word900"}),
+            [9, 45, 3_400],
+        ),
+        ("words", json!({"rank_by": words}), [6, 32, 3_400]),
+        (
+            "phrase",
+            json!({"rank_by": words, "filters": phrase}),
+            [8, 40, 4_400],
+        ),
+        (
+            "newest",
+            json!({"rank_by": ["at", "desc"], "filters": ["tenant", "Eq", "t9"]}),
+            [5, 25, 1_700],
+        ),
+        (
+            "by id",
+            json!({"filters": ["id", "Eq", id(77)]}),
+            [5, 15, 500],
+        ),
+    ];
+    let mut costs = Vec::new();
+    for is_updated in [false, true] {
+        for (kind, query, bounds) in &kinds {
+            let mut query = query.clone();
+            query["limit"] = json!(10);
+            query["include_attributes"] = json!(["text", "tenant"]);
+            let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
+            assert!(answer["rows"][0]["text"].is_string(), "{kind}: {answer}");
+            let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
+            let found = [
+                count("round_trips"),
+                count("store_gets"),
+                count("store_bytes") / 1_000,
+            ];
+            let more = if is_updated { [2, 55, 500] } else { [0; 3] };
+            let is_within = (0..3).all(|at| found[at] <= bounds[at] + more[at]);
+            costs.push((is_within, kind, is_updated, found));
+        }
+        // No manifest lists these slots, as after a kill.
+        for update in (0..20).filter(|_| !is_updated) {
+            rig.write(upsert((0..10).map(|row| 100 + update * 700 + row)))
+                .await;
+        }
+    }
+    println!("{costs:?}");
+    assert!(costs.iter().all(|(is_within, ..)| *is_within), "{costs:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_tail_is_flushed_once_writes_pause_and_a_small_one_is_left() {
+    let rig = Rig::with(|options| options.flush_bytes = 8 << 20);
+    rig.write(upsert(0..10)).await;
+    sleep_ms(60_000).await;
+    assert_eq!(unflushed_rows(&rig).await, 10);
+
+    load(&rig, 10..2_000).await;
+    for number in 2_000..2_010 {
+        sleep_ms(6_000).await;
+        rig.write(upsert(number..number + 1)).await;
+    }
+    assert_eq!(unflushed_rows(&rig).await, 2_010, "the writes went on");
+    sleep_ms(21_000).await;
+    assert_eq!(unflushed_rows(&rig).await, 0);
+}
+
+#[tokio::test]
+async fn random_phrases_match_a_plain_model_in_old_segments_new_ones_and_the_tail() {
+    const WORDS: [&str; 5] = ["ant", "bee", "beetle", "cat", "dog"];
+    let random = SeededEntropy::new(5);
+    let below = |end: usize| (random.next_u128() % end as u128) as usize;
+    let words = |count: usize| Vec::from_iter((0..count).map(|_| WORDS[below(WORDS.len())]));
+    let mut texts = vec![Vec::new(); 900];
+    let mut rig = Rig::with(without_merges);
+    let schema = json!({"text": {"type": "string", "full_text_search": true}});
+    // Each place replaces some rows of the one before it.
+    for (ids, level) in [(0..400, Some(9)), (350..750, Some(10)), (700..900, None)] {
+        rig = rig.another_with(|options| options.format_level = level.unwrap_or(10));
+        ids.clone().for_each(|id| texts[id] = words(1 + below(12)));
+        let rows = Vec::from_iter(ids.map(|id| json!({"id": id, "text": texts[id].join(" ")})));
+        rig.write(json!({"upsert_rows": rows, "schema": schema}))
+            .await;
+        if level.is_some() {
+            rig.post("flush").await;
+        }
+    }
+    for n_rewrites in [0, 1, 0] {
+        for _ in 0..40 {
+            let (phrase, slop) = (words(2 + below(3)), below(6).saturating_sub(2));
+            let search = json!({"query": format!("\"{}\"~{slop}", phrase.join(" "))});
+            let query = json!({"search": search, "rank_by": ["id", "asc"], "limit": 1_000});
+            let matches = (0..)
+                .zip(&texts)
+                .filter(|(_, text)| has_phrase(text, &phrase, None, slop));
+            assert_eq!(
+                rig.ids(query).await,
+                Vec::from_iter(matches.map(|(id, _)| id)),
+                "{phrase:?} {slop}"
+            );
+        }
+        if n_rewrites > 0 {
+            // Only the old segment lacks the layout.
+            assert_eq!(rig.post("compact?rewrite=1").await["triggered"], true);
+            assert_eq!(rig.post("compact?rewrite=1").await["triggered"], false);
+            rig.restart().await;
+        }
+    }
+}
+
+/// Tries every place for each word. A step costs its distance from the place after the `last` one.
+fn has_phrase(text: &[&str], phrase: &[&str], last: Option<usize>, slop: usize) -> bool {
+    let [word, rest @ ..] = phrase else {
+        return true;
+    };
+    (0..text.len()).any(|place| {
+        let cost = last.map_or(0, |last| (last + 1).abs_diff(place));
+        text[place] == *word
+            && last != Some(place)
+            && cost <= slop
+            && has_phrase(text, rest, Some(place), slop - cost)
+    })
+}
