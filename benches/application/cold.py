@@ -1,6 +1,7 @@
 """The first query of a new server, on a remote store."""
 
 import statistics
+import time
 from collections.abc import Callable, Collection
 from dataclasses import astuple, dataclass
 
@@ -18,12 +19,13 @@ from .writers import blocks_of, write
 
 UPDATES = 20
 UPDATE_ROWS = 10
+PAUSE_SECONDS = 60
 LEGEND = """\
 A new server's first query, on MinIO behind {delay:g} ms; means of {starts} starts. The proxy counts, and on a busy
 machine may count a wave of requests twice: "reported" is the server's own count of round trips.
 cold: flushed. cold-tail: after {tail:,} more rows and a clean shutdown.
-cold-killed: after {updates} updates of {rows} rows and a kill.
-The bounds are round trips and MB, for the last two states those beyond the flushed one."""
+cold-paused: the same rows, a minute's pause and a kill. cold-killed: after {updates} updates of {rows} rows and a kill.
+The bounds are round trips and MB, for the later states those beyond the flushed one."""
 
 
 @dataclass(frozen=True)
@@ -37,6 +39,12 @@ class Cost:
 
 def leave_tail(bench: Bench, server: Server) -> None:
     write(server.port, bench.workload.rows, blocks_of(bench.workload.count, bench.tail_rows))
+
+
+def leave_tail_and_pause(bench: Bench, server: Server) -> None:
+    leave_tail(bench, server)
+    time.sleep(PAUSE_SECONDS)
+    server.process.kill()
 
 
 def update_and_kill(bench: Bench, server: Server) -> None:
@@ -53,6 +61,7 @@ def update_and_kill(bench: Bench, server: Server) -> None:
 HISTORIES: dict[str, Callable[[Bench, Server], None] | None] = {
     "cold": None,
     "cold-tail": leave_tail,
+    "cold-paused": leave_tail_and_pause,
     "cold-killed": update_and_kill,
 }
 

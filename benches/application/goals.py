@@ -34,7 +34,10 @@ COLD = {
     "by-id": Target([5, 3], [4, 0.5]),
 }
 # Round trips and MB beyond those of the flushed rows.
-COLD_EXTRA = {"cold-tail": Target([1, 5], [1, 5]), "cold-killed": Target([2, 5], [2, 5])}
+COLD_EXTRA = {
+    **dict.fromkeys(("cold-tail", "cold-paused"), Target([1, 5], [1, 5])),
+    "cold-killed": Target([2, 5], [2, 5]),
+}
 STORED = "Required: Elacsym stores at most 1.2 times as much as at commit fa8ae68f."
 
 
