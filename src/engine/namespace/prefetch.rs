@@ -15,6 +15,9 @@ pub(crate) const PROBED_SELECTIVITY_DIVISOR: u64 = 40;
 /// More take longer than the round trips that they save.
 const GUESSED_BYTES_MAX: u64 = 5 << 19;
 
+/// The same for the clusters of a segment without a vector index, if most rows have one. Its directory takes a round trip anyway.
+const GUESSED_BYTES_BESIDE_INDEX_MAX: u64 = 1 << 20;
+
 /// The indexes that a request will read first.
 #[derive(Debug, Default)]
 pub(crate) struct Prefetch {
@@ -24,6 +27,8 @@ pub(crate) struct Prefetch {
     vector_filters: Vec<BoundFilter>,
     /// Whether it reads attribute indexes for anything else: to sort, aggregate or search text.
     reads_attributes: bool,
+    /// Whether vector indexes cover most rows of those searches.
+    is_mostly_indexed: bool,
 }
 
 impl Prefetch {
@@ -53,6 +58,13 @@ impl Prefetch {
     pub(crate) fn among(mut self, segments: &[Arc<Segment>]) -> Self {
         let leads = segments.iter().map(|segment| segment.footer.lead);
         self.reads_attributes &= leads.sum::<u64>() <= GUESSED_BYTES_MAX;
+        let n_rows: u64 = segments.iter().map(|segment| segment.rows).sum();
+        self.is_mostly_indexed = self.vector_attributes.iter().all(|attribute| {
+            let unindexed = segments
+                .iter()
+                .map(|segment| segment.rows_without_index(*attribute));
+            2 * unindexed.sum::<u64>() < n_rows
+        });
         self
     }
 
@@ -63,9 +75,12 @@ impl Prefetch {
         let is_narrow = |filter| {
             predicted_selectivity(segment, filter) * (PROBED_SELECTIVITY_DIVISOR as f64) < 1.0
         };
+        let is_worth_guessing =
+            !self.is_mostly_indexed || segment.footer.lead <= GUESSED_BYTES_BESIDE_INDEX_MAX;
         self.reads_attributes
             || self.vector_filters.iter().any(is_narrow)
-            || attributes.any(|attribute| segment.rows_without_index(*attribute) > 0)
+            || (is_worth_guessing
+                && attributes.any(|attribute| segment.rows_without_index(*attribute) > 0))
     }
 }
 

@@ -78,11 +78,14 @@ impl SegmentReader {
         format!("{}#{}", self.path(), attr.0).into()
     }
 
-    /// Fetches the codes of some clusters, in the order given. Errors: as `footer`, and from the cache. Cancel safe.
+    /// Fetches the codes of some clusters, in the order given; the row codes are empty unless `with_row_codes`.
+    ///
+    /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn cluster_codes(
         &self,
         clusters: &VectorClusters,
         cluster_numbers: &[usize],
+        with_row_codes: bool,
     ) -> Result<Vec<ClusterCodes>> {
         let scan = cluster_numbers
             .iter()
@@ -90,10 +93,12 @@ impl SegmentReader {
         let rows = cluster_numbers
             .iter()
             .map(|cluster| clusters.row_codes(*cluster));
-        let ranges: Vec<_> = scan.chain(rows).collect();
+        let ranges: Vec<_> = scan.chain(rows.filter(|_| with_row_codes)).collect();
         let mut scan = self.codes(clusters, &ranges).await?;
         let rows = scan.split_off(cluster_numbers.len());
-        let codes = scan.into_iter().zip(rows);
+        let codes = scan
+            .into_iter()
+            .zip(rows.into_iter().chain(std::iter::repeat(Bytes::new())));
         Ok(codes
             .map(|(scan, rows)| ClusterCodes { scan, rows })
             .collect())

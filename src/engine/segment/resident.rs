@@ -105,6 +105,11 @@ impl ResidentCodes {
         Some(&rows.bytes)
     }
 
+    /// Whether no search has fetched any codes yet.
+    pub fn is_untouched(&self) -> bool {
+        !self.is_whole() && self.scanned_bytes.load(Ordering::Relaxed) == 0
+    }
+
     /// Records that a search fetched `n_bytes` of codes. Returns `true` once, when the total reaches the size of all codes and
     /// they should be loaded.
     pub fn note_fetched(&self, n_bytes: u64, clusters: &VectorClusters) -> bool {

@@ -6,7 +6,7 @@
 use super::choose::ClusterProbe;
 use super::shortlist::Shortlist;
 use crate::kernel::{ones, prefetch};
-use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, scan_bytes};
+use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, ROUNDING, scan_bytes, scan_error};
 
 /// Rows refined per batch.
 const BATCH_ROWS: usize = 16;
@@ -22,7 +22,7 @@ pub struct ClusterBytes<'a> {
     pub rows: &'a [u8],
     /// Scan blocks.
     pub scan: &'a [u8],
-    /// Row codes, one per slot.
+    /// Row codes, one per slot. Without any, the scan codes alone select the candidates, which are then many more.
     pub codes: &'a [u8],
 }
 
@@ -82,7 +82,7 @@ pub(super) struct Scan<'a> {
     row_bytes: usize,
     results: &'a mut Results,
     queue: Vec<QueuedRow<'a>>,
-    /// Written by the kernel, and not read: row codes give better ones.
+    /// Written by the kernel, and read only without row codes, which give better ones.
     estimates: [f32; BLOCK_ROWS],
 }
 
@@ -136,6 +136,10 @@ impl<'a> Scan<'a> {
                         | u64::from(row.is_some_and(|row| test(u32::from_le_bytes(*row)))) << bit
                 }),
             };
+            if bytes.codes.is_empty() {
+                self.push_unrefined(probe, bytes, (block, first_slot), matches);
+                continue;
+            }
             let n_queued = self.queue.len();
             for bit in ones(matches) {
                 self.enqueue(probe, bytes, first_slot + bit, 0);
@@ -156,6 +160,31 @@ impl<'a> Scan<'a> {
                 }
             }
             self.advance(n_queued);
+        }
+    }
+
+    /// Adds the `matches` of the block that was just scanned by the estimates of their scan codes.
+    #[cold]
+    fn push_unrefined(
+        &mut self,
+        probe: &ClusterProbe,
+        bytes: &ClusterBytes<'_>,
+        (block, first_slot): (&[u8], usize),
+        matches: u64,
+    ) {
+        for bit in ones(matches) {
+            let Some(row) = bytes.rows.as_chunks().0.get(first_slot + bit) else {
+                continue;
+            };
+            let estimate = Estimate {
+                distance: self.estimates[bit] + probe.centroid_distance,
+                deviation: self.query.error_scale(probe.centroid_distance) * scan_error(block, bit),
+                rounding: 2.0 * ROUNDING * probe.centroid_distance,
+            };
+            let row = (self.index, u32::from_le_bytes(*row));
+            self.results
+                .shortlist
+                .push(estimate, self.query.deviations(), row, probe.far_depth());
         }
     }
 

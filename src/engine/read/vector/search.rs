@@ -188,7 +188,14 @@ async fn run_plan(
         if remaining_parts.is_empty() {
             return Ok(Vec::new());
         }
-        segments::search(remaining_parts, nearest).await
+        let n_rows = |parts: &[Part]| {
+            parts
+                .iter()
+                .map(|part| part.live_mask.count())
+                .sum::<usize>()
+        };
+        let is_beside_index = 2 * n_rows(&remaining_parts) < n_rows(parts);
+        segments::search(remaining_parts, nearest, is_beside_index).await
     };
     let (index_tops, mut tops) = try_join(in_indexes, in_segments).await?;
     tops.extend(index_tops);

@@ -36,6 +36,12 @@ const MANY_SEGMENTS: usize = 32;
 /// The codes that a search may load before it runs: about half a second.
 const LOADED_AT_ONCE_BYTES_MAX: u64 = 512 << 20;
 
+/// The size of its codes from which the first search of a remote segment beside a vector index reads only the scan codes, a quarter
+/// of them. Such a segment holds few of the nearest rows, yet a search probes most of it.
+const SKIPPED_CODES_BYTES_MIN: u64 = 4 << 20;
+/// Candidates for each wanted row that such a search reranks.
+const SCAN_CANDIDATES_PER_RESULT: usize = 10;
+
 /// A segment whose matching rows are to be searched by their codes.
 #[derive(Debug, Clone)]
 struct ClusteredPart {
@@ -44,11 +50,18 @@ struct ClusteredPart {
     /// The segment's codes, if fully resident.
     codes: Arc<ResidentCodes>,
     strategy: Strategy,
+    skips_row_codes: bool,
 }
 
-/// Finds the nearest rows in segments, which are ascending. Errors: from the readers, naming the segment. Cancel safe.
+/// Finds the nearest rows in segments, which are ascending. With `is_beside_index`, a vector index has most rows of the search.
+///
+/// Errors: from the readers, naming the segment. Cancel safe.
 #[boxed]
-pub(super) async fn search(parts: Vec<Part>, nearest: NearestQuery<'_>) -> Result<Vec<SegmentTop>> {
+pub(super) async fn search(
+    parts: Vec<Part>,
+    nearest: NearestQuery<'_>,
+    is_beside_index: bool,
+) -> Result<Vec<SegmentTop>> {
     let (mut by_codes, mut by_vectors) = (Vec::with_capacity(parts.len()), Vec::new());
     let all_clusters = open_all(&parts, nearest).await?;
     if parts.len() >= MANY_SEGMENTS {
@@ -65,6 +78,10 @@ pub(super) async fn search(parts: Vec<Part>, nearest: NearestQuery<'_>) -> Resul
         );
         let segment = ClusteredPart {
             strategy: Strategy::choose(&clusters, matching, nearest.k, codes.is_whole()),
+            skips_row_codes: is_beside_index
+                && part.reader.bucket().kind() == StoreKind::Http
+                && codes.is_untouched()
+                && clusters.codes_bytes() >= SKIPPED_CODES_BYTES_MIN,
             part: part.clone(),
             clusters,
             codes,
@@ -243,7 +260,13 @@ async fn search_by_codes(
     }
     record_reads(indexed, &read_bytes, nearest.attribute);
     indexed[0].part.count_work(search.work());
-    let candidates = search.finish().into_iter().map(|candidate| CandidateRow {
+    let mut n_unrefined = 0;
+    let candidates = search.finish().into_iter().filter(|candidate| {
+        let is_unrefined = indexed[candidate.index as usize].skips_row_codes;
+        n_unrefined += usize::from(is_unrefined);
+        !is_unrefined || n_unrefined <= SCAN_CANDIDATES_PER_RESULT * nearest.k
+    });
+    let candidates = candidates.map(|candidate| CandidateRow {
         segment: indexed[candidate.index as usize].part.segment_number,
         row: candidate.row,
     });
@@ -392,7 +415,9 @@ async fn fetch(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Result<Vec
                 return Ok(Vec::new());
             }
             let reader = &segment.part.reader;
-            let codes = reader.cluster_codes(&segment.clusters, &clusters).await;
+            let codes = reader
+                .cluster_codes(&segment.clusters, &clusters, !segment.skips_row_codes)
+                .await;
             codes.map_err(|error| with_segment_context(error, reader.segment()))
         });
     let mut segment_codes: Vec<_> = future::try_join_all(segment_codes)
