@@ -14,6 +14,7 @@ use crate::lsm::{Segment, SegmentId};
 use crate::query::order::SortKey;
 use crate::query::plan::Plan;
 use crate::query::request::Query;
+use crate::query::tiers::Tiers;
 use crate::query::totals::{PartialTotals, UnboundTotals};
 use crate::types::{
     AttrId, DistanceMetric, DocId, NamespaceId, NamespaceName, NamespaceSchema, WalSeq,
@@ -91,6 +92,8 @@ pub enum ScanTask {
     Statistics(Arc<Query>),
     /// Finds the best rows, given the sums of those counts.
     Rows(Arc<Query>, Arc<[Corpus]>),
+    /// Like `Rows`, for a search box that ranks by tiers.
+    Search(Arc<Query>, Arc<[Corpus]>, Arc<Tiers>),
     /// Finds the nearest rows of a query without a filter. Unlike `Rows`, it needs no schema and no binding.
     Nearest(Arc<VectorSearch>),
     /// Aggregates.

@@ -40,6 +40,7 @@ impl<'a> Reader<'a> {
         self.unread_bytes.len()
     }
 
+    #[inline]
     pub(super) fn bytes(&mut self, count: usize) -> Result<&'a [u8]> {
         let (front, unread_bytes) = self.unread_bytes.split_at_checked(count).ok_or_else(|| {
             corrupt(
@@ -77,7 +78,18 @@ impl<'a> Reader<'a> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
+    #[inline]
     pub(super) fn varint(&mut self) -> Result<u64> {
+        match self.unread_bytes {
+            [byte @ 0..0x80, rest @ ..] => {
+                self.unread_bytes = rest;
+                Ok((*byte).into())
+            }
+            _ => self.long_varint(),
+        }
+    }
+
+    fn long_varint(&mut self) -> Result<u64> {
         let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.u8()?;
@@ -94,6 +106,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a varint as a `usize`.
+    #[inline]
     pub(super) fn count(&mut self) -> Result<usize> {
         let value = self.varint()?;
         usize::try_from(value).map_err(|_| corrupt(self.what, "a count", value))

@@ -56,6 +56,14 @@ impl KeyRange {
         }
     }
 
+    /// The keys from `key` on.
+    pub(super) fn starting_at(key: &[u8]) -> Self {
+        Self {
+            start_key: key.to_vec(),
+            end_key: None,
+        }
+    }
+
     /// The range of a single key.
     pub(super) fn only(key: &[u8]) -> Self {
         Self {
@@ -157,6 +165,11 @@ impl Dictionary {
         next_block.checked_sub(1)
     }
 
+    /// A key that no key of the blocks before `block` reaches, and none of the others is below; `None` past the last block.
+    pub(super) fn separator(&self, block: usize) -> Option<&[u8]> {
+        self.block_metas.get(block).map(|meta| &*meta.separator)
+    }
+
     /// The block that contains `ordinal`.
     pub(super) fn block_for_ordinal(&self, ordinal: u32) -> Option<usize> {
         let next_block = self
@@ -215,12 +228,14 @@ impl Dictionary {
     ) -> Result<()> {
         let parsed_block = self.parse(block, bytes)?;
         let group = parsed_block.restart_group(&keys.start_key)?;
+        let mut has_started = false;
         parsed_block.walk(group, |key, entry| {
+            has_started = has_started || key >= keys.start_key.as_slice();
+            if !has_started {
+                return Ok(true);
+            }
             if keys.is_past(key) {
                 return Ok(false);
-            }
-            if key < keys.start_key.as_slice() {
-                return Ok(true);
             }
             visit(key, entry)
         })
@@ -262,10 +277,7 @@ impl Dictionary {
         };
         let next_meta = self.block_metas.get(block + 1);
         let mut n_below = next_meta.map_or(self.n_values, |next_meta| next_meta.ordinal);
-        let keys = KeyRange {
-            start_key: key.to_vec(),
-            end_key: None,
-        };
+        let keys = KeyRange::starting_at(key);
         self.walk(block, &keys, pages, |_, entry| {
             n_below = entry.ordinal;
             Ok(false)

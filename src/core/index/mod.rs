@@ -48,8 +48,9 @@ pub use sorted::{ColumnRead, ColumnValues, NumberRange, RangeFilter, SortedColum
 pub use sparse::{ScoredRow, SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
 pub use term::value_of_number;
 pub use text::{
-    Corpus, PhraseTokens, Postings, Scorer, TermInfos, TextDetail, TextDraft, TextInMemory,
-    TextIndex, TextSection, build_text, verify_positions, verify_text,
+    Addend, Corpus, LocatedTerms, Occurrences, Postings, Scorer, Term, TermInfos, TextDetail,
+    TextDraft, TextInMemory, TextIndex, TextSection, build_text, near_best, verify_positions,
+    verify_text,
 };
-pub use top::{ColumnTop, TopKey};
+pub use top::{ColumnTop, TopKey, TopRow};
 pub use verify::verify;

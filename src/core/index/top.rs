@@ -9,8 +9,10 @@ use super::column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupStats};
 use super::cursor::corrupt;
 use super::pages::{Pages, WINDOW_BYTES, Work};
 use super::scan::{any_selected, block_words, list_rows};
+use super::term::value_of_number;
 use crate::error::Result;
 use crate::filter::RowMask;
+use crate::types::Value;
 
 /// Cap on the initial heap capacity.
 const INITIAL_CAPACITY_MAX: usize = 1_024;
@@ -47,6 +49,21 @@ fn rank(number: Option<u64>, descending: bool) -> Rank {
     }
 }
 
+/// Reverses [`rank`]; `None` if the column holds the ordinals of a dictionary.
+fn value_of_rank(rank: Rank, index: &AttributeIndex, descending: bool) -> Option<Value> {
+    let number = if descending {
+        !(rank as u64)
+    } else {
+        rank as u64
+    };
+    let value = value_of_number(index.kind, number)?;
+    Some(if (rank >= HIGH_BIT) == descending {
+        Value::Null
+    } else {
+        value
+    })
+}
+
 /// The lowest rank that a group or a block can have.
 fn best_rank(stats: GroupStats, descending: bool) -> Rank {
     match (stats.ends, descending) {
@@ -63,6 +80,15 @@ struct Candidate {
     first_rank: Rank,
     later_ranks: Box<[Rank]>,
     row: u32,
+}
+
+/// A row that [`ColumnTop`] has found.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TopRow {
+    /// The number of the row.
+    pub row: u32,
+    /// Its value for each key; `None` unless all are columns of numbers.
+    pub values: Option<Vec<Value>>,
 }
 
 /// Finds the first `k` of the candidate rows. Ties are broken by row number.
@@ -172,6 +198,19 @@ impl ColumnTop {
         Ok(())
     }
 
+    fn values(&self, candidate: &Candidate) -> Option<Vec<Value>> {
+        let first_value = value_of_rank(candidate.first_rank, &self.primary_index, self.descending);
+        let later_values = self
+            .later_keys
+            .iter()
+            .zip(&candidate.later_ranks)
+            .map(|(key, rank)| match key {
+                TopKey::Column { index, descending } => value_of_rank(*rank, index, *descending),
+                TopKey::Row { .. } => None,
+            });
+        std::iter::once(first_value).chain(later_values).collect()
+    }
+
     fn offer(&mut self, candidate: Candidate) {
         if self.heap.len() < self.k {
             self.heap.push(candidate);
@@ -227,9 +266,9 @@ fn column_of(index: &AttributeIndex) -> Result<&Column> {
 
 impl Work for ColumnTop {
     /// The rows, first to last.
-    type Output = Vec<u32>;
+    type Output = Vec<TopRow>;
 
-    fn resume(&mut self, pages: &mut Pages) -> Result<Option<Vec<u32>>> {
+    fn resume(&mut self, pages: &mut Pages) -> Result<Option<Vec<TopRow>>> {
         if self.k == 0 {
             return Ok(Some(Vec::new()));
         }
@@ -254,9 +293,11 @@ impl Work for ColumnTop {
             }
             if window.is_empty() {
                 let heap = std::mem::take(&mut self.heap).into_sorted_vec();
-                return Ok(Some(
-                    heap.into_iter().map(|candidate| candidate.row).collect(),
-                ));
+                let rows = heap.iter().map(|candidate| TopRow {
+                    row: candidate.row,
+                    values: self.values(candidate),
+                });
+                return Ok(Some(rows.collect()));
             }
             if !pages.request(ranges) {
                 return Ok(None);

@@ -8,6 +8,7 @@ use super::order::{self, BoundKey, BoundOrder, BoundPer, OrderBy};
 use super::page::{self, PageKey};
 use super::request::{Include, LimitPer, Paging, Query, RankBy};
 use super::score::{BoundScore, TextClause};
+use super::tiers::{BoundTiers, Tiers};
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, Target};
 use crate::rows::raw;
@@ -41,7 +42,7 @@ pub enum BoundRank {
 pub struct BoundQuery {
     /// The ranking.
     pub rank: BoundRank,
-    /// Maximum rows to return, 1 to 10,000.
+    /// Maximum rows to return, up to 10,000.
     pub limit: usize,
     /// Rows to skip first; `offset + limit` is at most 10,000.
     pub offset: usize,
@@ -60,6 +61,24 @@ pub struct BoundQuery {
 }
 
 impl BoundQuery {
+    /// Ranks by `tiers` before the score, if that has a text clause. Errors: as [`BoundTiers::bind`].
+    pub fn with_tiers(mut self, tiers: &Arc<Tiers>, schema: &NamespaceSchema) -> Result<Self> {
+        if let BoundRank::Order(order) = &mut self.rank
+            && order.by_text().is_some()
+        {
+            Arc::make_mut(order).tiers = Some(Arc::new(BoundTiers::bind(tiers, schema)?));
+        }
+        Ok(self)
+    }
+
+    /// The tiers of its search box.
+    pub fn tiers(&self) -> Option<&Arc<BoundTiers>> {
+        match &self.rank {
+            BoundRank::Order(order) => order.tiers.as_ref(),
+            BoundRank::Vector { .. } => None,
+        }
+    }
+
     /// Whether per-row work is just a distance or a few keys, with no filter or score.
     pub fn is_cheap_per_row(&self) -> bool {
         let is_scored = match &self.rank {
@@ -191,7 +210,7 @@ fn bind_rank(
             }
             if let Some(ranking) = LateInteraction::bind(query, schema)? {
                 let by = OrderBy::Score(BoundScore::late_interaction(ranking));
-                return Ok(BoundRank::Order(Arc::new(BoundOrder { by, per: None })));
+                return Ok(BoundRank::Order(Arc::new(BoundOrder::new(by, None))));
             }
             let (attribute, vector) = bind_vector(schema, attribute, vector)?;
             return Ok(BoundRank::Vector {
@@ -202,10 +221,10 @@ fn bind_rank(
             });
         }
     };
-    Ok(BoundRank::Order(Arc::new(BoundOrder {
-        by: order_by,
-        per: group_limit,
-    })))
+    Ok(BoundRank::Order(Arc::new(BoundOrder::new(
+        order_by,
+        group_limit,
+    ))))
 }
 
 fn bind_per(per: &LimitPer, query: &Query, schema: &NamespaceSchema) -> Result<BoundPer> {

@@ -20,6 +20,7 @@ pub mod request;
 pub mod rerank;
 pub mod score;
 pub mod search;
+pub mod tiers;
 pub mod totals;
 
 pub use bind::{BoundQuery, BoundRank, bind};

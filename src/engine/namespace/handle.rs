@@ -9,7 +9,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use super::deletes::DeletedRows;
 use super::dirty::DirtyTracker;
 use super::freshness::ProbeRounds;
-use super::jobs::{Builder, Collector, Compactor, Flusher, VectorBuilder};
+use super::jobs::{Builder, Collector, Compactor, Flusher, TailTexts, VectorBuilder};
 use super::log::Log;
 use super::node::Account;
 use super::node::NodeState;
@@ -50,6 +50,7 @@ pub(crate) struct Namespace {
     pub(super) measured_segments: MeasuredSegments,
     pub(super) thesaurus: CachedThesaurus,
     pub(crate) flusher: Flusher,
+    pub(crate) tail_texts: TailTexts,
     pub(crate) builder: Builder,
     pub(crate) vector_builder: VectorBuilder,
     pub(crate) compactor: Compactor,
@@ -89,6 +90,7 @@ impl Namespace {
             measured_segments: MeasuredSegments::default(),
             thesaurus: CachedThesaurus::default(),
             flusher: Flusher::default(),
+            tail_texts: TailTexts::default(),
             builder: Builder::default(),
             vector_builder: VectorBuilder::default(),
             compactor: Compactor::default(),

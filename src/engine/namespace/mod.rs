@@ -4,6 +4,7 @@
 //! and writes are evaluated, how jobs run. Read `handle.rs` first, then `log.rs` and `append.rs`.
 
 mod append;
+mod chunk_text;
 mod deletes;
 mod dirty;
 mod dropped;
@@ -31,6 +32,7 @@ mod view;
 mod visibility;
 
 pub(crate) use self::append::{AppendAttempt, ensure_effective};
+pub(crate) use self::chunk_text::ChunkText;
 pub(crate) use self::deletes::SegmentDeletes;
 pub use self::dirty::DirtyNote;
 pub(crate) use self::dirty::flushed_seq_if_dirty;

@@ -12,6 +12,7 @@ use crate::query::late_interaction::LateInteraction;
 use crate::query::order::OrderBy;
 use crate::query::request::{Query, QueryRequest, Subquery};
 use crate::query::search::{StoredSpellings, Translation};
+use crate::query::tiers::Tiers;
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
 use crate::runtime::ComputePool;
 use crate::types::{NamespaceSchema, limits};
@@ -25,8 +26,6 @@ const INLINE_SEARCH_BYTES_MAX: usize = 512;
 pub(super) struct PreparedSubquery<'a> {
     /// The subquery after its search box was applied.
     pub(super) plain: Cow<'a, Subquery>,
-    /// The query that is bound in its place, if the search box ranks by tiers.
-    pub(super) tiered_query: Option<Box<Query>>,
     /// The query that is bound in its place, if it ranks by a list of vectors and takes its candidates from an index.
     pub(super) first_pass: Option<Box<Query>>,
     pub(super) bound: BoundSubquery,
@@ -60,7 +59,6 @@ impl<'a> PreparedSubquery<'a> {
     fn into_owned(self) -> PreparedSubquery<'static> {
         PreparedSubquery {
             plain: Cow::Owned(self.plain.into_owned()),
-            tiered_query: self.tiered_query,
             first_pass: self.first_pass,
             bound: self.bound,
             translation: self.translation,
@@ -82,7 +80,10 @@ impl<'a> PreparedSubquery<'a> {
             Some(translation) => Cow::Owned(translation.apply(subquery.base())),
             None => Cow::Borrowed(subquery.base()),
         };
-        let (mut bound, mut first_pass) = (BoundSubquery::bind(&plain, schema)?, None);
+        let tiers = translation
+            .as_ref()
+            .and_then(|translation| translation.tiers_for(subquery.base()));
+        let (mut bound, mut first_pass) = (BoundSubquery::bind(&plain, tiers, schema)?, None);
         if let Subquery::Rows(query) = &*plain
             && let Some(ranking) = LateInteraction::bind(query, schema)?
             && let Some(query) = ranking.first_pass(query)
@@ -98,17 +99,13 @@ impl<'a> PreparedSubquery<'a> {
             facets: facets.unwrap_or_default(),
             plain,
             translation,
-            tiered_query: None,
             first_pass,
         })
     }
 
     /// The query behind `bound`. Errors: `Internal` if it asks for no rows.
     pub(super) fn row_query(&self) -> Result<&Query> {
-        match (
-            self.tiered_query.as_deref().or(self.first_pass.as_deref()),
-            &*self.plain,
-        ) {
+        match (self.first_pass.as_deref(), &*self.plain) {
             (Some(query), _) | (None, Subquery::Rows(query)) => Ok(query),
             _ => Err(Error::internal("the subquery asks for no rows")),
         }
@@ -123,7 +120,11 @@ pub(super) enum BoundSubquery {
 }
 
 impl BoundSubquery {
-    fn bind(subquery: &Subquery, schema: &NamespaceSchema) -> Result<Self> {
+    fn bind(
+        subquery: &Subquery,
+        tiers: Option<&Arc<Tiers>>,
+        schema: &NamespaceSchema,
+    ) -> Result<Self> {
         Ok(match subquery {
             Subquery::Rows(query) => {
                 let query = query::bind(query, schema)?;
@@ -134,7 +135,10 @@ impl BoundSubquery {
                         limits::QUERY_TERMS_MAX
                     )));
                 }
-                Self::Rows(Arc::new(query))
+                Self::Rows(Arc::new(match tiers {
+                    Some(tiers) => query.with_tiers(tiers, schema)?,
+                    None => query,
+                }))
             }
             Subquery::Totals(request) => {
                 Self::Totals(Arc::new(BoundTotals::bind(request, schema)?))
@@ -148,7 +152,7 @@ impl BoundSubquery {
 
     /// The attributes whose indexes the subquery uses if segments have them: filter, sort and group keys. Sums, scores and
     /// per-group limits read every matching row regardless.
-    fn indexed_attributes(&self) -> Columns {
+    pub(super) fn indexed_attributes(&self) -> Columns {
         let (filter, mut needed_attrs) = match self {
             Self::Rows(query) => {
                 let mut columns = Columns::default();
@@ -183,6 +187,11 @@ impl BoundSubquery {
             Self::Totals(totals) => totals.filter.as_ref(),
             Self::Recall(_) => None,
         }
+    }
+
+    /// Whether it ranks the rows that have all words of a search box first.
+    pub(super) fn has_tiers(&self) -> bool {
+        matches!(self, Self::Rows(query) if query.tiers().is_some())
     }
 
     /// The metric label for this kind of subquery.

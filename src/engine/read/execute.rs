@@ -133,15 +133,17 @@ async fn run_search<'a>(
     prepared: PreparedSubquery<'a>,
 ) -> Result<ReportedOutput> {
     let prepared = search_box::bind_with_spellings(source, subquery, prepared);
-    let mut prepared = Span::child("spell").scope(prepared).await?;
-    if let Some((query, bound)) =
-        search_box::bind_with_tiers(source, &search.base, &prepared).await?
+    let (mut prepared, lookups) = Span::child("spell").scope(prepared).await?;
+    let facets = search.facets.as_deref();
+    let (mut output, mut counts) =
+        run_with_facets(namespace, source, at, &prepared, facets).await?;
+    if !output.stats.has_full_match
+        && let Some(corrected) =
+            search_box::bind_with_rare_word_corrected(source, subquery, &prepared, lookups).await?
     {
-        (prepared.tiered_query, prepared.bound) = (Some(Box::new(query)), bound);
+        prepared = corrected;
+        (output, counts) = run_with_facets(namespace, source, at, &prepared, facets).await?;
     }
-    let facets = count_facets(source, search.facets.as_deref(), &prepared);
-    let (output, facets) =
-        future::try_join(run_explained(namespace, source, at, &prepared), facets).await?;
     let interpretation = prepared
         .translation
         .map(|translation| translation.interpretation);
@@ -150,10 +152,22 @@ async fn run_search<'a>(
             result,
             SearchReport {
                 interpretation,
-                facets,
+                facets: counts,
             },
         )
     }))
+}
+
+#[boxed]
+async fn run_with_facets(
+    namespace: &Namespace,
+    source: &Source,
+    subquery_index: usize,
+    prepared: &PreparedSubquery<'_>,
+    facets: Option<&[Facet]>,
+) -> Result<(SubqueryOutput<SubqueryResult>, Option<FacetCounts>)> {
+    let output = run_explained(namespace, source, subquery_index, prepared);
+    future::try_join(output, count_facets(source, facets, prepared)).await
 }
 
 async fn count_facets(
@@ -209,6 +223,14 @@ async fn run_subquery(
     subquery: &PreparedSubquery<'_>,
 ) -> Result<SubqueryOutput<SubqueryResult>> {
     let bound = &subquery.bound;
+    if source.schema.texts().next().is_some() {
+        let (attrs, now_ms) = (
+            bound.indexed_attributes().texts,
+            namespace.shared.clock.monotonic_ms(),
+        );
+        let searches = attrs.into_iter().map(|attr| (attr, now_ms));
+        namespace.tail_texts.searched_ms.lock().extend(searches);
+    }
     let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
     let output = match bound {
         BoundSubquery::Rows(query) => {

@@ -102,9 +102,9 @@ pub(super) async fn with_ids(
             let Some(reader) = source.segments.get(*segment_number) else {
                 continue;
             };
-            let indexed_ids = source
-                .unreadable
-                .or_fall_back(reader.segment(), reader.ids_of(rows).await)?;
+            let indexed_ids = (source.unreadable)
+                .or_fall_back(reader.segment(), reader.ids_of(rows).await)
+                .map_err(|error| with_segment_context(error, reader.segment()))?;
             if let Some(indexed_ids) = indexed_ids.flatten() {
                 ids.extend(
                     rows.drain(..)
@@ -214,20 +214,29 @@ pub(super) async fn rows(
     compute.run_sized(bytes, work).await?
 }
 
-/// Reserves memory for the result documents, estimated from each segment's average row size.
+/// Estimates the bytes of rows, given by the numbers of their segments, from each segment's average.
+fn average_bytes(source: &Source, segment_numbers: impl Iterator<Item = usize>) -> u64 {
+    let segments = segment_numbers.filter_map(|number| source.segments.get(number));
+    let bytes = segments
+        .map(SegmentReader::segment)
+        .map(|segment| segment.logical_bytes / segment.rows.max(1));
+    bytes.fold(0, u64::saturating_add)
+}
+
+/// Whether rows, given by the numbers of their segments, may be fetched without reserving memory.
+pub(super) fn is_small(source: &Source, segment_numbers: impl Iterator<Item = usize>) -> bool {
+    average_bytes(source, segment_numbers) < RESERVED_BYTES_MIN
+}
+
+/// Reserves memory for the result documents.
 async fn reserve_memory(
     source: &Source,
     rows: &BTreeMap<usize, Vec<u32>>,
 ) -> Result<Option<Permit>> {
-    let bytes = rows.iter().map(|(segment_number, rows)| {
-        let segment = source
-            .segments
-            .get(*segment_number)
-            .map(SegmentReader::segment);
-        let bytes = segment.map_or(0, |segment| segment.logical_bytes / segment.rows.max(1));
-        bytes.saturating_mul(rows.len() as u64)
-    });
-    let bytes = bytes.fold(0, u64::saturating_add);
+    let numbers = rows
+        .iter()
+        .flat_map(|(number, rows)| std::iter::repeat_n(*number, rows.len()));
+    let bytes = average_bytes(source, numbers);
     if bytes < RESERVED_BYTES_MIN {
         Ok(None)
     } else {

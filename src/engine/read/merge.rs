@@ -4,46 +4,146 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::fetch::{self, FetchedRows, Winner, Winners};
-use super::scan::top::{SegmentTop, SortedRow};
+use super::output::ScanStats;
+use super::scan::top::{ScoredCandidate, SegmentTop, SortedRow};
 use super::source::{RowAddress, Source};
 use crate::boxed;
 use crate::error::Result;
 use crate::query::bind::BoundQuery;
-use crate::query::order::{BoundOrder, OrderBy, SortKey, cut};
+use crate::query::order::{BoundOrder, cut};
 use crate::query::reply::Dist;
+use crate::query::tiers::descending_scores;
 use crate::types::{AttrId, DocId};
 use crate::vector::TopK;
 
 /// Merges sorted top-k lists. If more pages follow, also returns the sort key of this page's last row.
-pub(super) fn merge_ordered(
+pub(super) async fn merge_ordered(
+    source: &Source,
     query: &BoundQuery,
     order: &BoundOrder,
-    tail: Vec<SortedRow>,
-    segments: Vec<SegmentTop>,
-) -> (Vec<Winner>, Option<Arc<[u8]>>) {
-    let mut rows = tail;
-    for segment in segments {
-        if let SegmentTop::Ordered(more) = segment {
-            rows.extend(more);
-        }
+    (tail, segments): (Vec<SortedRow>, Vec<SegmentTop>),
+    stats: &mut ScanStats,
+) -> Result<(Winners, Option<Arc<[u8]>>)> {
+    let n_tail_rows = tail.len();
+    let (mut rows, candidates) = competitors(query, order, tail, segments);
+    let tiers = rows.iter().map(|row| order.tier_of(&row.key));
+    stats.has_full_match = tiers
+        .chain(candidates.iter().map(|row| row.rank.0))
+        .any(|tier| tier > 0.0);
+    if query.limit == 0 {
+        return Ok((Winners::Ranked(Vec::new()), None));
     }
+    // The attributes come with the ids, unless many of the candidates are not returned.
+    let is_mostly_returned =
+        rows.len() == n_tail_rows && query.offset == 0 && candidates.len() <= 2 * query.limit;
+    let attrs = match is_mostly_returned
+        && fetch::is_small(source, candidates.iter().map(|row| row.segment))
+    {
+        true => fetch::result_columns(query).attrs(),
+        false => Vec::new(),
+    };
+    let fetched_rows = add_with_ids(source, order, &candidates, &attrs, &mut rows).await?;
     cut(
         &mut rows,
         query.wanted(),
         order.per.as_ref(),
         SortedRow::group_key,
     );
-    let by_score = matches!(order.by, OrderBy::Score(_));
-    let score = |key: &SortKey| key.score().filter(|_| by_score).map(Dist::Score);
+    let scores = rows
+        .iter()
+        .filter_map(|row| Some((order.tier_of(&row.key), order.score_of(&row.key)?)));
+    let mut scores = Vec::from_iter(descending_scores(scores)).into_iter();
     let has_next_page = query.paged && rows.len() == query.wanted();
     let last_row = rows.iter().rev().nth(1).filter(|_| has_next_page);
     let next_key = last_row.map(|last_row| last_row.key.bytes().into());
     let winners = rows.into_iter().map(|ordered_row| Winner {
         address: ordered_row.address,
         id: ordered_row.id,
-        dist: score(&ordered_row.key),
+        dist: scores.next().map(Dist::Score),
     });
-    (winners.collect(), next_key)
+    let winners = match attrs.is_empty() {
+        true => Winners::Ranked(winners.collect()),
+        false => Winners::Fetched(winners.collect(), fetched_rows),
+    };
+    Ok((winners, next_key))
+}
+
+/// Merges the top-k lists of segments. Errors: from the readers. Cancel safe.
+pub(super) async fn merge_segments(
+    source: &Source,
+    query: &BoundQuery,
+    order: &BoundOrder,
+    segments: Vec<SegmentTop>,
+) -> Result<Vec<SortedRow>> {
+    let (mut rows, candidates) = competitors(query, order, Vec::new(), segments);
+    add_with_ids(source, order, &candidates, &[], &mut rows).await?;
+    cut(
+        &mut rows,
+        query.wanted(),
+        order.per.as_ref(),
+        SortedRow::group_key,
+    );
+    Ok(rows)
+}
+
+/// Returns `rows` with those of the segments that have ids, and the others as far as they can win.
+fn competitors(
+    query: &BoundQuery,
+    order: &BoundOrder,
+    mut rows: Vec<SortedRow>,
+    segments: Vec<SegmentTop>,
+) -> (Vec<SortedRow>, Vec<ScoredCandidate>) {
+    let mut candidates = Vec::new();
+    for segment in segments {
+        match segment {
+            SegmentTop::Ordered(more) => rows.extend(more),
+            SegmentTop::Scored(more) => candidates.extend(more),
+            SegmentTop::Nearest { .. } | SegmentTop::Candidates(_) => {}
+        }
+    }
+    let ranks = rows
+        .iter()
+        .filter_map(|row| Some((order.tier_of(&row.key), order.score_of(&row.key)?)));
+    let mut ranks: Vec<(f64, f64)> = ranks.chain(candidates.iter().map(|row| row.rank)).collect();
+    if let Some(kth_index) = query
+        .wanted()
+        .checked_sub(1)
+        .filter(|index| *index < ranks.len())
+    {
+        let (_, kth_rank, _) = ranks.select_nth_unstable_by(kth_index, |a, b| {
+            b.0.total_cmp(&a.0).then(b.1.total_cmp(&a.1))
+        });
+        candidates.retain(|row| row.rank >= *kth_rank);
+    }
+    (rows, candidates)
+}
+
+/// Reads the ids and `attrs` of candidates, and adds them to `rows`.
+async fn add_with_ids(
+    source: &Source,
+    order: &BoundOrder,
+    candidates: &[ScoredCandidate],
+    attrs: &[AttrId],
+    rows: &mut Vec<SortedRow>,
+) -> Result<FetchedRows> {
+    if candidates.is_empty() {
+        return Ok(FetchedRows::default());
+    }
+    let addresses: Vec<_> = candidates
+        .iter()
+        .map(|row| (row.rank.1, row.segment, row.row))
+        .collect();
+    let (ids, fetched_rows) = fetch_ids(source, &addresses, attrs).await?;
+    rows.extend(candidates.iter().zip(ids).map(|(row, id)| SortedRow {
+        key: order.key_of_score(row.rank, &id),
+        address: RowAddress::Segment {
+            segment: row.segment,
+            row: row.row,
+        },
+        id,
+        group_key: Box::default(),
+    }));
+    Ok(fetched_rows)
 }
 
 /// Merges by distance, fetching ids only for segment rows that can still win. Within a segment, ties are broken by row order,
@@ -144,7 +244,7 @@ async fn fetch_ids(
 pub(super) fn kth_in_segments(k: usize, segments: &[SegmentTop]) -> f64 {
     let rows = segments.iter().flat_map(|segment| match segment {
         SegmentTop::Nearest { top_rows, .. } => &top_rows[..],
-        SegmentTop::Candidates(_) | SegmentTop::Ordered(_) => &[],
+        SegmentTop::Candidates(_) | SegmentTop::Ordered(_) | SegmentTop::Scored(_) => &[],
     });
     kth_distance(k, rows.map(|(dist, _)| *dist).collect()).unwrap_or(f64::INFINITY)
 }

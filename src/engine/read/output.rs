@@ -10,6 +10,8 @@ pub(super) struct ScanStats {
     pub(super) segments_pruned: u64,
     /// Whether rows were found by codes, so that some of the nearest may be missing.
     pub(super) is_approximate: bool,
+    /// Whether a row has all words of the search box, if that ranks by tiers.
+    pub(super) has_full_match: bool,
 }
 
 impl ScanStats {
@@ -18,6 +20,7 @@ impl ScanStats {
         self.segments_searched += other.segments_searched;
         self.segments_pruned += other.segments_pruned;
         self.is_approximate |= other.is_approximate;
+        self.has_full_match |= other.has_full_match;
     }
 }
 

@@ -8,7 +8,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::fetch::{self, Winners};
 use super::merge::{kth_in_segments, merge_nearest_with_ids, merge_ordered};
-use super::output::SubqueryOutput;
+use super::output::{ScanStats, SubqueryOutput};
 use super::scan::prune::prune_segments;
 use super::scan::top::SegmentTop;
 use super::scan::{segment, tail};
@@ -43,8 +43,7 @@ pub(super) async fn run(
     } else {
         future::try_join(pin!(tail::scan(source, query, f64::INFINITY)), segments).await?
     };
-    stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
-    let (winners, next) = merge(source, query, tail, segments).await?;
+    let (winners, next) = merge(source, query, tail, segments, &mut stats).await?;
     Ok(SubqueryOutput {
         result: fetch::rows(source, query, winners).await?,
         next,
@@ -58,7 +57,9 @@ pub(super) async fn merge(
     query: &BoundQuery,
     tail: tail::TailTop,
     segments: Vec<SegmentTop>,
+    stats: &mut ScanStats,
 ) -> Result<(Winners, Option<Arc<[u8]>>)> {
+    stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
     Ok(match tail {
         tail::TailTop::Nearest(tail) => (
             merge_nearest_with_ids(source, query, tail, segments).await?,
@@ -66,10 +67,7 @@ pub(super) async fn merge(
         ),
         tail::TailTop::Ordered {
             top_rows, order, ..
-        } => {
-            let (winners, next_page) = merge_ordered(query, &order, top_rows, segments);
-            (Winners::Ranked(winners), next_page)
-        }
+        } => merge_ordered(source, query, &order, (top_rows, segments), stats).await?,
     })
 }
 

@@ -395,7 +395,7 @@ fn query_of(seed: &mut Seed, world: &World) -> BoundQuery {
             let limit = 1 + seed.below(3) as usize;
             BoundPer::bind(&LimitPer { attributes, limit }, &world.schema).expect("legal")
         });
-        query.rank = BoundRank::Order(Arc::new(BoundOrder { by, per }));
+        query.rank = BoundRank::Order(Arc::new(BoundOrder::new(by, per)));
     } else if let BoundRank::Vector { metric, vector, .. } = &mut query.rank {
         *metric = *seed.pick(&DistanceMetric::ALL);
         *vector = (0..DIMS).map(|_| seed.below(3) as f32 - 1.0).collect();
@@ -425,10 +425,7 @@ fn query_of(seed: &mut Seed, world: &World) -> BoundQuery {
 }
 
 fn by_keys(keys: Vec<BoundKey>) -> BoundRank {
-    BoundRank::Order(Arc::new(BoundOrder {
-        by: OrderBy::Keys(keys),
-        per: None,
-    }))
+    BoundRank::Order(Arc::new(BoundOrder::new(OrderBy::Keys(keys), None)))
 }
 
 fn score_of(seed: &mut Seed, depth: u32) -> ScoreExpr {

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use futures::future::try_join;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::reader::SegmentReader;
+use super::reader::{OpenSegment, SegmentReader};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, Phrase, RowMask};
 use crate::format::segment::Footer;
-use crate::index::{Postings, TextInMemory};
+use crate::index::{Corpus, Occurrences, Postings, Term, TextDetail, TextInMemory, TextIndex};
 use crate::lsm::Segment;
 use crate::store::cache::{Admission, Purpose};
 use crate::text::{Analyzer, has_other_spelling};
@@ -167,7 +167,9 @@ impl SegmentReader {
         let index_pieces = self.index_pieces(&files, &ranges, Admission::Keep).await?;
         let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         let terms = self
-            .run(move || index.terms(&prefixes, &blocks, &*keep))
+            .run_sized(total_bytes(&blocks), move || {
+                index.terms(&prefixes, &blocks, &*keep)
+            })
             .await?;
         terms.map_err(|error| self.with_index_context(error))
     }
@@ -227,38 +229,99 @@ impl SegmentReader {
         })
     }
 
-    /// Finds the rows that have a phrase, in an index with positions. Takes as many round trips as `postings`.
+    /// Reads the dictionary blocks of some terms, and the field lengths if `with_lengths`.
+    async fn term_blocks(
+        &self,
+        files: &OpenSegment,
+        index: &TextIndex,
+        (terms, detail): (&[Term], TextDetail),
+        with_lengths: bool,
+    ) -> Result<Vec<(Range<u64>, Bytes)>> {
+        let mut ranges = index.term_blocks(terms, detail);
+        ranges.extend(with_lengths.then(|| index.lengths()));
+        let blocks = self.index_pieces(files, &ranges, Admission::Keep).await?;
+        Ok(ranges.into_iter().zip(blocks).collect())
+    }
+
+    /// Counts rows as [`TextIndex::count`] does, in an index that serves the attribute. A later lookup of the terms in that `detail`
+    /// finds their blocks cached. Errors: as `postings`. Cancel safe.
     #[boxed]
-    async fn phrase_rows(&self, query: TextQuery<'_>, phrase: Phrase) -> Result<RowMask> {
+    pub async fn count_terms(
+        &self,
+        attr: AttrId,
+        terms: &[Term],
+        detail: TextDetail,
+    ) -> Result<Corpus> {
         let files = self.open_cached().await?;
-        let no_rows = || Ok(RowMask::none(files.footer.rows() as usize));
-        let Some(index) = files.footer.text(query.attr).cloned() else {
-            return no_rows();
+        let Some(index) = files.footer.text(attr) else {
+            return Ok(Corpus::default());
         };
-        let ranges = index.phrase_blocks(query.tokens, query.prefix);
-        let blocks = self.index_pieces(&files, &ranges, Admission::Keep).await?;
-        let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(blocks).collect();
-        let (tokens, prefix) = (Arc::clone(query.tokens), query.prefix.map(str::to_owned));
+        let blocks = self
+            .term_blocks(&files, index, (terms, detail), false)
+            .await?;
+        index
+            .count(terms, &blocks)
+            .map_err(|error| self.with_index_context(error))
+    }
+
+    /// Loads the rows of some terms, and in that detail their positions if the index has any. With `needs_all`, loads none unless
+    /// it has every term. The index must serve the attribute.
+    ///
+    /// Takes as many round trips as `postings`, and has its errors. Cancel safe.
+    #[boxed]
+    pub async fn occurrences(
+        &self,
+        attr: AttrId,
+        terms: &[Term],
+        detail: TextDetail,
+        needs_all: bool,
+    ) -> Result<Occurrences> {
+        let files = self.open_cached().await?;
+        let Some(index) = files.footer.text(attr).cloned() else {
+            return Ok(Occurrences::none(files.footer.rows()));
+        };
+        let mut blocks = self
+            .term_blocks(&files, &index, (terms, detail), true)
+            .await?;
+        let (_, lengths) = blocks.pop().unwrap_or_default();
         // A few tokens are looked up inline, but a prefix may expand to thousands.
-        let n_bytes = prefix.as_ref().map_or(0, |_| total_bytes(&blocks));
-        let find = move || index.find_phrase(&tokens, prefix.as_deref(), &blocks);
-        let found = self.run_sized(n_bytes, find).await?;
-        let Some(found) = found.map_err(|error| self.with_index_context(error))? else {
-            return no_rows();
-        };
-        let (ranges, completions) = (found.pieces(), [found.completion_positions()]);
-        let (pieces, mut completions) = try_join(
-            self.index_pieces(&files, &ranges, Admission::Keep),
-            self.index_ranges(&files, &completions, Admission::Keep),
+        let has_prefix = terms.iter().any(|term| term.is_prefix);
+        let n_bytes = if has_prefix { total_bytes(&blocks) } else { 0 };
+        let (shared_index, terms) = (Arc::clone(&index), terms.to_vec());
+        let found = self.run_sized(n_bytes, move || {
+            shared_index.find_terms(&terms, detail, &blocks)
+        });
+        let found = found
+            .await?
+            .map_err(|error| self.with_index_context(error))?;
+        if needs_all && !found.is_complete() {
+            return Ok(Occurrences::none(files.footer.rows()));
+        }
+        let (pieces, spans) = (found.pieces(), found.spans());
+        let (piece_bytes, span_bytes) = try_join(
+            self.index_pieces(&files, &pieces, Admission::Keep),
+            self.index_ranges(&files, &spans, Admission::Keep),
         )
         .await?;
-        let pieces: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(pieces).collect();
-        let completions = completions.pop().unwrap_or_default();
-        let n_bytes =
-            (total_bytes(&pieces) + completions.len() as u64).saturating_mul(phrase.cost());
-        let rows = self.run_sized(n_bytes, move || {
-            found.matching(&phrase, &pieces, &completions)
-        });
+        let loaded = pieces
+            .into_iter()
+            .zip(piece_bytes)
+            .chain(spans.into_iter().zip(span_bytes))
+            .collect();
+        let occurrences = self.run_sized(n_bytes, move || found.open(&index, loaded, lengths));
+        occurrences
+            .await?
+            .map_err(|error| self.with_index_context(error))
+    }
+
+    /// Finds the rows that have a phrase, in an index with positions.
+    async fn phrase_rows(&self, query: TextQuery<'_>, phrase: Phrase) -> Result<RowMask> {
+        let terms = Term::all(query.tokens, query.prefix);
+        let occurrences = self
+            .occurrences(query.attr, &terms, TextDetail::Positions, true)
+            .await?;
+        let n_bytes = (2 * occurrences.total_postings()).saturating_mul(phrase.cost());
+        let rows = self.run_sized(n_bytes, move || occurrences.phrase_rows(&phrase));
         rows.await?.map_err(|error| self.with_index_context(error))
     }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// Symbols that tell names apart, such as `C++` and `C#`, though tokenizers drop them. Indexes store their order.
-const SYMBOLS: [u8; 6] = *b"+#$%&@";
+pub const SYMBOLS: [char; 6] = ['+', '#', '$', '%', '&', '@'];
 
 /// A set of the symbols `+#$%&@`, with a bit for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ impl Symbols {
         let bit = |byte: &u8| {
             SYMBOLS
                 .iter()
-                .position(|symbol| symbol == byte)
+                .position(|symbol| *symbol == char::from(*byte))
                 .map_or(0, |index| 1 << index)
         };
         Self(bytes.into_iter().fold(0, |bits, byte| bits | bit(byte)))

@@ -25,7 +25,17 @@ fn top_k_by_one_column_matches_a_full_sort() {
                     });
                     expected.truncate(k);
                     let (found, _) = run(top, &sample.file);
-                    let found: Vec<usize> = found.into_iter().map(|row| row as usize).collect();
+                    for top_row in &found {
+                        let value = &sample.values[top_row.row as usize];
+                        let values = top_row.values.iter().flatten();
+                        assert!(
+                            values
+                                .into_iter()
+                                .all(|found| found.total_cmp(value).is_eq()),
+                            "{top_row:?}"
+                        );
+                    }
+                    let found: Vec<usize> = found.into_iter().map(|top| top.row as usize).collect();
                     assert!(found == expected, "{kind} {spread:?} {k} of 1 in {one_in}");
                 }
             }
@@ -70,7 +80,8 @@ fn top_k_by_several_keys_matches_a_full_sort() {
                 .then(turned(x.cmp(&y), by_row))
         });
         expected.truncate(500);
-        assert!(run(top, &file).0 == expected, "{descending:?} {by_row}");
+        let found = run(top, &file).0.into_iter().map(|top| top.row);
+        assert!(found.eq(expected), "{descending:?} {by_row}");
     }
 }
 
@@ -85,8 +96,14 @@ fn descending_top_k_of_sorted_column_breaks_ties_by_row() {
     let mut top = ColumnTop::new(keys, Arc::new(RowMask::all(300_000)), 3).unwrap();
     let mut pages = Pages::whole(&sample.file);
     assert_eq!(
-        top.resume(&mut pages).unwrap(),
-        Some(vec![299_998, 299_999, 299_996])
+        Vec::from_iter(
+            top.resume(&mut pages)
+                .unwrap()
+                .unwrap()
+                .iter()
+                .map(|top| top.row)
+        ),
+        [299_998, 299_999, 299_996]
     );
 }
 

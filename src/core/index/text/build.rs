@@ -4,8 +4,8 @@ use arrow_array::RecordBatch;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::list::{put_list, put_varints};
-use super::phrase::PositionSections;
 use super::positions::{entry, put_positions};
+use super::terms::PositionSections;
 use super::verify::position_hash;
 use super::{TextIndex, TextSection};
 use crate::error::{Error, Result};

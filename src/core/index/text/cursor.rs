@@ -3,15 +3,34 @@
 use std::ops::Range;
 
 use super::list::{Block, List, any_bit_in};
-use super::score::Scorer;
+use super::search::Addend;
 use super::sums::WINDOW_ROWS;
 use crate::error::Result;
 use crate::filter::RowMask;
 
+/// The scoring of one token.
+#[derive(Clone, Copy)]
+pub(super) struct TokenScorer<'a> {
+    addend: Addend<'a>,
+    weight: f64,
+}
+
+impl TokenScorer<'_> {
+    #[inline]
+    pub(super) fn score(&self, row: u32, count: u32) -> f64 {
+        let Addend {
+            postings,
+            scorer,
+            factor,
+        } = self.addend;
+        factor * scorer.term_score(self.weight, count, postings.length(row))
+    }
+}
+
 /// A cursor over a token's posting list, advanced window by window.
 pub(super) struct Cursor<'a> {
     list: &'a List,
-    pub(super) weight: f64,
+    pub(super) scorer: TokenScorer<'a>,
     /// The maximum score of each block.
     bounds: Vec<f64>,
     /// The first block that does not end before the window.
@@ -26,19 +45,16 @@ pub(super) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    pub(super) fn new(
-        list: &'a List,
-        scorer: &Scorer,
-        token: usize,
-        n_rows: usize,
-    ) -> Result<Self> {
+    pub(super) fn new(list: &'a List, addend: Addend<'a>, token: usize) -> Result<Self> {
+        let (scorer, n_rows) = (addend.scorer, addend.postings.n_rows());
         let weight = scorer.weight(token);
         let headers = list.headers().iter();
-        let bounds =
-            headers.map(|header| scorer.bound(weight, header.max_frequency, header.min_length));
+        let bounds = headers.map(|header| {
+            addend.factor * scorer.bound(weight, header.max_frequency, header.min_length)
+        });
         let mut cursor = Self {
             list,
-            weight,
+            scorer: TokenScorer { addend, weight },
             bounds: bounds.collect(),
             next_block: 0,
             block: Block::default(),

@@ -334,22 +334,31 @@ impl List {
         Ok(block.rows().binary_search(&row).is_ok())
     }
 
-    /// Counts the postings in `rows`, skipping blocks that have none. Errors: `Corrupted`.
+    /// Counts the postings in `rows`. Errors: `Corrupted`.
     pub(super) fn count_in(&self, rows: &RowMask) -> Result<u64> {
-        let (mut block, mut count) = (Block::default(), 0);
+        let mut count = 0;
+        self.each_row_in(rows, |_| count += 1)?;
+        Ok(count)
+    }
+
+    /// Calls `visit` for each of its rows that is in `rows`, skipping blocks that have none. Errors: `Corrupted`.
+    #[inline]
+    pub(super) fn each_row_in(&self, rows: &RowMask, mut visit: impl FnMut(u32)) -> Result<()> {
+        let mut block = Block::default();
         for (block_index, header) in self.headers.iter().enumerate() {
             let first_row = self
                 .last_row_before(block_index)
                 .map_or(0, |previous_row| previous_row + 1);
-            if any_bit_in(rows.words(), first_row, header.last_row) {
+            // A short list is decoded sooner than the whole mask is searched.
+            if self.headers.len() == 1 || any_bit_in(rows.words(), first_row, header.last_row) {
                 self.read(block_index, &mut block)?;
-                let block_rows = block.rows().iter();
-                count += block_rows
-                    .filter(|row| rows.contains(**row as usize))
-                    .count() as u64;
+                let block_rows = block.rows().iter().copied();
+                block_rows
+                    .filter(|row| rows.contains(*row as usize))
+                    .for_each(&mut visit);
             }
         }
-        Ok(count)
+        Ok(())
     }
 
     /// Calls `visit` for every posting in order. Errors: `Corrupted`.

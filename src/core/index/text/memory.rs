@@ -5,7 +5,7 @@ use std::ops::Range;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 
-use super::{Postings, TextDetail, TextIndex, build_text};
+use super::{Corpus, Occurrences, Postings, Term, TextDetail, TextIndex, build_text};
 use crate::error::{Error, Result};
 use crate::filter::{RowMask, TokenTest};
 use crate::types::AttrId;
@@ -65,16 +65,33 @@ impl TextInMemory {
                 .matching(test.requires_all());
             return matches.map(Some).map_err(unreadable_error);
         };
-        let search = || {
-            let blocks = self.read_ranges(self.index.phrase_blocks(&tokens, prefix));
-            let Some(found) = self.index.find_phrase(&tokens, prefix, &blocks)? else {
-                return Ok(RowMask::none(self.index.n_rows()));
-            };
-            let completions = self.read_range(&found.completion_positions());
-            found.matching(&phrase, &self.read_ranges(found.pieces()), &completions)
-        };
-        let matches = self.index.has_positions().then(search);
-        matches.transpose().map_err(unreadable_error)
+        if !self.index.has_positions() {
+            return Ok(None);
+        }
+        let occurrences = self.occurrences(&Term::all(&tokens, prefix), TextDetail::Positions)?;
+        occurrences
+            .phrase_rows(&phrase)
+            .map(Some)
+            .map_err(unreadable_error)
+    }
+
+    /// Loads the rows of terms, and in that detail their positions. Errors: as `postings`.
+    pub fn occurrences(&self, terms: &[Term], detail: TextDetail) -> Result<Occurrences> {
+        let blocks = self.read_ranges(self.index.term_blocks(terms, detail));
+        let occurrences = self
+            .index
+            .find_terms(terms, detail, &blocks)
+            .and_then(|found| {
+                let loaded = self.read_ranges([found.pieces(), found.spans()].concat());
+                found.open(&self.index, loaded, self.read_range(&self.index.lengths()))
+            });
+        occurrences.map_err(unreadable_error)
+    }
+
+    /// Counts rows as [`TextIndex::count`] does. Errors: as `postings`.
+    pub fn count(&self, terms: &[Term]) -> Result<Corpus> {
+        let blocks = self.read_ranges(self.index.term_blocks(terms, TextDetail::Frequencies));
+        self.index.count(terms, &blocks).map_err(unreadable_error)
     }
 
     /// Lists the terms that start with one of `prefixes` and pass `keep`. Errors: as `postings`.

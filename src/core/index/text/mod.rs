@@ -10,12 +10,13 @@ mod build;
 mod cursor;
 mod list;
 mod memory;
-mod phrase;
+mod occurrences;
 mod positions;
 mod postings;
 mod score;
 mod search;
 mod sums;
+mod terms;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -26,12 +27,14 @@ use bytes::Bytes;
 
 pub use build::{TextDetail, TextDraft, build_text};
 pub use memory::TextInMemory;
-pub use phrase::PhraseTokens;
+pub use occurrences::Occurrences;
 pub use postings::{Corpus, Postings};
 pub use score::Scorer;
+pub use search::{Addend, near_best};
+pub use terms::{LocatedTerms, Term};
 pub use verify::{verify_positions, verify_text};
 
-use self::phrase::{OFFSET_BYTES, PositionSections};
+use self::terms::{OFFSET_BYTES, PositionSections};
 use super::cursor::{Reader, corrupt, put_varint};
 use super::dictionary::{self, Dictionary, KeyRange};
 use super::postings::ListForm;
@@ -181,14 +184,19 @@ impl TextIndex {
 
     /// The distinct dictionary blocks that may contain a token with one of the ascending `prefixes`.
     pub fn blocks_with_prefixes(&self, prefixes: &[String]) -> Vec<Range<u64>> {
-        let keys = prefixes
-            .iter()
-            .map(|prefix| KeyRange::prefix(prefix.as_bytes()));
-        let mut blocks: Vec<usize> = keys
-            .flat_map(|keys| self.dictionary.blocks(&keys))
-            .collect();
-        blocks.sort_unstable();
-        blocks.dedup();
+        let mut blocks: Vec<usize> = Vec::new();
+        for prefix in prefixes.iter().map(String::as_bytes) {
+            let next_block = blocks.last().map_or(0, |block| block + 1);
+            if next_block == 0
+                || self
+                    .dictionary
+                    .separator(next_block)
+                    .is_some_and(|next| !is_before(prefix, next))
+            {
+                let own_blocks = self.dictionary.blocks(&KeyRange::prefix(prefix));
+                blocks.extend(own_blocks.filter(|block| *block >= next_block));
+            }
+        }
         blocks
             .into_iter()
             .map(|block| self.dictionary.range(block))
@@ -203,16 +211,25 @@ impl TextIndex {
         blocks: &[(Range<u64>, Bytes)],
         keep: impl Fn(&str) -> bool,
     ) -> Result<Vec<Box<str>>> {
-        let mut terms = Vec::new();
-        for prefix in prefixes {
-            let keys = KeyRange::prefix(prefix.as_bytes());
-            for block in self.dictionary.blocks(&keys) {
+        // The first key after the last prefix that was looked up. Most prefixes have no token, and many lie before that key.
+        let (mut terms, mut next_key) = (Vec::new(), Vec::new());
+        for prefix in prefixes.iter().map(String::as_bytes) {
+            if is_before(prefix, &next_key) {
+                continue;
+            }
+            let from_prefix = KeyRange::starting_at(prefix);
+            for block in self.dictionary.blocks(&KeyRange::prefix(prefix)) {
                 let bytes = self.block_bytes(block, blocks)?;
-                self.dictionary.walk_in(block, &keys, bytes, |key, _| {
-                    let term = str::from_utf8(key).ok();
-                    terms.extend(term.filter(|term| keep(term)).map(Box::from));
-                    Ok(true)
-                })?;
+                self.dictionary
+                    .walk_in(block, &from_prefix, bytes, |key, _| {
+                        if !key.starts_with(prefix) {
+                            key.clone_into(&mut next_key);
+                            return Ok(false);
+                        }
+                        let term = str::from_utf8(key).ok();
+                        terms.extend(term.filter(|term| keep(term)).map(Box::from));
+                        Ok(true)
+                    })?;
             }
         }
         Ok(terms)
@@ -321,4 +338,9 @@ impl TextIndex {
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.dictionary.memory_bytes()
     }
+}
+
+/// Whether all keys with a prefix are below `key`.
+fn is_before(prefix: &[u8], key: &[u8]) -> bool {
+    prefix < key && !key.starts_with(prefix)
 }

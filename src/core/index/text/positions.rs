@@ -59,7 +59,7 @@ fn varint_bytes(bytes: &[u8], mut count: usize) -> Option<usize> {
 
 /// A cursor over the rows of a token, which decodes the positions of only those that it is asked for.
 pub(super) struct PositionCursor<'a> {
-    list: List,
+    list: &'a List,
     block_offsets: &'a [[u8; 4]],
     deltas: &'a [u8],
     /// The current block, from the current row on, and its index once it is decoded.
@@ -71,9 +71,10 @@ pub(super) struct PositionCursor<'a> {
 }
 
 impl<'a> PositionCursor<'a> {
-    /// Errors: `Corrupted`.
-    pub(super) fn new(list: List, positions: &'a [u8]) -> Result<Self> {
-        let header_bytes = 4 * n_block_offsets(list.count as usize);
+    /// Without `positions`, it knows only rows and counts. Errors: `Corrupted`.
+    pub(super) fn new(list: &'a List, positions: Option<&'a [u8]>) -> Result<Self> {
+        let header_bytes = positions.map_or(0, |_| 4 * n_block_offsets(list.count as usize));
+        let positions = positions.unwrap_or_default();
         let (header, deltas) = positions
             .split_at_checked(header_bytes)
             .ok_or_else(|| corrupt(ERROR_SUBJECT, header_bytes, positions.len()))?;
@@ -88,9 +89,9 @@ impl<'a> PositionCursor<'a> {
         })
     }
 
-    /// The rows of the whole list.
-    pub(super) fn n_rows(&self) -> u32 {
-        self.list.count
+    /// The number of occurrences in the current row.
+    pub(super) fn count(&self) -> u32 {
+        self.block.counts().first().copied().unwrap_or(0)
     }
 
     /// Moves forwards to the first row from `row` on, and returns it. Errors: `Corrupted`.
@@ -150,7 +151,7 @@ impl<'a> PositionCursor<'a> {
             self.deltas.get(self.offset..).unwrap_or_default(),
         );
         let mut position = 0_usize;
-        for _ in 0..self.block.counts().first().copied().unwrap_or(0) {
+        for _ in 0..self.count() {
             let entry = reader.varint()?;
             position = position.saturating_add((entry % (1 << SYMBOL_SHIFT)) as usize);
             visit(Occurrence {

@@ -32,6 +32,20 @@ pub(super) struct Lengths {
 }
 
 impl Lengths {
+    pub(super) fn new(index: &TextIndex, bytes: Bytes) -> Self {
+        Self {
+            width: index.width,
+            bytes,
+        }
+    }
+
+    pub(super) fn none() -> Self {
+        Self {
+            width: 1,
+            bytes: Bytes::new(),
+        }
+    }
+
     #[inline]
     pub(super) fn get(&self, row: u32) -> u32 {
         let index = row as usize;
@@ -82,10 +96,7 @@ impl Postings {
             n_rows,
             texts: 0,
             tokens: 0,
-            lengths: Lengths {
-                width: 1,
-                bytes: Bytes::new(),
-            },
+            lengths: Lengths::none(),
             lists: Vec::new(),
             prefix_matches: None,
         }
@@ -99,10 +110,7 @@ impl Postings {
         lengths: Bytes,
     ) -> Result<Self> {
         let n_rows = index.n_rows;
-        let lengths = Lengths {
-            width: index.width,
-            bytes: lengths,
-        };
+        let lengths = Lengths::new(index, lengths);
         let open_list = |count: u32, location: ListLocation| match location {
             ListLocation::Inline(bytes) => {
                 List::open_inline(bytes, count, n_rows, |row| lengths.get(row))
@@ -200,6 +208,16 @@ impl Postings {
             };
             corpus.having.push(doc_freq.saturating_sub(n_dead));
         }
+        Ok(corpus)
+    }
+
+    /// Like [`Self::count`], and then 1 if a live row matches the prefix, or else 0. Errors: `Corrupted`.
+    pub fn count_with_prefix(&self, live: &RowMask) -> Result<Corpus> {
+        let mut corpus = self.count(live)?;
+        let has_match = |rows: &RowMask| rows.iter().any(|row| live.contains(row));
+        corpus
+            .having
+            .extend(self.prefix_matches.as_ref().map(has_match).map(u64::from));
         Ok(corpus)
     }
 

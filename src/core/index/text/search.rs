@@ -10,6 +10,7 @@ use std::collections::BinaryHeap;
 use std::ops::Range;
 
 use super::cursor::Cursor;
+use super::list::any_bit_in;
 use super::postings::Postings;
 use super::score::Scorer;
 use super::sums::{Sums, WINDOW_ROWS, WINDOW_WORDS, each_bit};
@@ -23,6 +24,20 @@ const PREFIX_SCORE: f64 = 1.0;
 const INITIAL_CAPACITY_MAX: usize = 1_024;
 /// Looking up one row in a list costs as much as scanning this many postings.
 const POSTINGS_PER_LOOKUP: usize = 8;
+
+/// The relative error that rounding may leave in a weighted sum, with a wide margin.
+const SUM_ERROR_MAX: f64 = 1e-9;
+
+/// A text clause of a weighted sum.
+#[derive(Debug, Clone, Copy)]
+pub struct Addend<'a> {
+    /// The lists.
+    pub postings: &'a Postings,
+    /// The scorer.
+    pub scorer: &'a Scorer,
+    /// The weight, which must neither underflow nor overflow a score.
+    pub factor: f64,
+}
 
 /// A collector of scored rows.
 trait Collector {
@@ -67,6 +82,54 @@ impl Collector for TopCollector {
     }
 }
 
+/// Collects the top `k`, and the rows that rounding may have put below them.
+struct NearTopCollector {
+    top: TopCollector,
+    rows: Vec<ScoredRow>,
+}
+
+impl Collector for NearTopCollector {
+    fn threshold(&self) -> f64 {
+        self.top.threshold() * (1.0 - SUM_ERROR_MAX)
+    }
+
+    fn offer(&mut self, row: u32, score: f64) {
+        self.rows.push(ScoredRow { row, score });
+        if score > self.top.threshold() {
+            self.top.offer(row, score);
+        }
+    }
+}
+
+/// Finds a superset of the top `k` of `rows` by a weighted sum, with all ties. Rows that score below `floor` may be omitted. Also
+/// returns a score that `k` rows reach, or `floor`. Errors: `Corrupted`.
+pub fn near_best(
+    addends: &[Addend<'_>],
+    rows: &RowMask,
+    k: usize,
+    floor: f64,
+) -> Result<(RowMask, f64)> {
+    let top = TopCollector {
+        k,
+        floor,
+        heap: BinaryHeap::new(),
+    };
+    let mut collector = NearTopCollector {
+        top,
+        rows: Vec::new(),
+    };
+    search(addends, rows, &mut collector)?;
+    let (threshold, mut best_rows) = (collector.threshold(), RowMask::none(rows.len()));
+    for hit in collector
+        .rows
+        .into_iter()
+        .filter(|hit| hit.score > threshold)
+    {
+        best_rows.set(hit.row as usize, true);
+    }
+    Ok((best_rows, threshold.max(floor)))
+}
+
 impl Postings {
     /// The top `k` of `rows`, best first, with ties broken by row number. Rows that score below `floor` may be omitted.
     ///
@@ -86,7 +149,7 @@ impl Postings {
             floor: floor.next_down().max(0.0),
             heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
         };
-        self.search(scorer, rows, &mut collector)?;
+        search(&[self.alone(scorer)], rows, &mut collector)?;
         let sorted_hits = collector.heap.into_sorted_vec().into_iter();
         let to_scored_row = |(Reverse(bits), row)| ScoredRow {
             row,
@@ -98,52 +161,58 @@ impl Postings {
     /// Scores all of `rows` that match any token, in row order. Errors: `Corrupted`.
     pub fn all(&self, scorer: &Scorer, rows: &RowMask) -> Result<Vec<ScoredRow>> {
         let mut scored_rows = Vec::new();
-        self.search(scorer, rows, &mut scored_rows)?;
+        search(&[self.alone(scorer)], rows, &mut scored_rows)?;
         Ok(scored_rows)
     }
 
-    fn search(
-        &self,
-        scorer: &Scorer,
-        rows: &RowMask,
-        collector: &mut impl Collector,
-    ) -> Result<()> {
-        let mut cursors = Vec::with_capacity(self.lists.len());
-        for (token, list) in self.lists.iter().enumerate() {
-            if let Some(list) = list {
-                cursors.push(Cursor::new(list, scorer, token, self.n_rows())?);
-            }
-        }
-        let prefix_matches = self.prefix_matches.clone().map(|mut prefix_matches| {
-            prefix_matches.and(rows);
-            prefix_matches
-        });
-        let search = Search {
+    fn alone<'a>(&'a self, scorer: &'a Scorer) -> Addend<'a> {
+        Addend {
             postings: self,
             scorer,
-            // Most searches are unfiltered.
-            candidates: Some(rows).filter(|rows| rows.count() < self.n_rows()),
-            ranking: (0..cursors.len()).map(RankedToken::new).collect(),
-            cursors,
-            prefix_matches,
-            sums: Sums::default(),
-        };
-        search.run(self.n_rows().min(rows.len()) as u32, collector)
+            factor: 1.0,
+        }
     }
+}
+
+fn search(addends: &[Addend<'_>], rows: &RowMask, collector: &mut impl Collector) -> Result<()> {
+    let (mut cursors, mut prefix_matches, mut n_rows) = (Vec::new(), Vec::new(), rows.len());
+    for addend in addends {
+        for (token, list) in addend.postings.lists.iter().enumerate() {
+            if let Some(list) = list {
+                cursors.push(Cursor::new(list, *addend, token)?);
+            }
+        }
+        if let Some(mut matches) = addend.postings.prefix_matches.clone() {
+            matches.and(rows);
+            prefix_matches.push((matches, addend.factor * PREFIX_SCORE));
+        }
+        n_rows = n_rows.min(addend.postings.n_rows());
+    }
+    prefix_matches.retain(|(matches, _)| matches.count() > 0);
+    if cursors.is_empty() && prefix_matches.is_empty() {
+        return Ok(());
+    }
+    let search = Search {
+        // Most searches are unfiltered.
+        candidates: Some(rows).filter(|rows| rows.count() < rows.len()),
+        ranking: (0..cursors.len()).map(RankedToken::new).collect(),
+        cursors,
+        prefix_matches,
+        sums: Sums::default(),
+    };
+    search.run(n_rows as u32, collector)
 }
 
 /// The state of one search.
 struct Search<'a> {
-    postings: &'a Postings,
-    scorer: &'a Scorer,
     /// The candidate rows; `None` for all.
     candidates: Option<&'a RowMask>,
     /// A cursor per token that occurs in the index.
     cursors: Vec<Cursor<'a>>,
     /// The tokens in order of their bounds in the current window, lowest first.
     ranking: Vec<RankedToken>,
-    /// The candidates that match the prefix.
-    prefix_matches: Option<RowMask>,
+    /// The candidates that match each prefix, and its score.
+    prefix_matches: Vec<(RowMask, f64)>,
     sums: Sums,
 }
 
@@ -173,12 +242,17 @@ impl Search<'_> {
             // Align to the words of the prefix bitmap.
             let start = start / 64 * 64;
             let window = start..start.saturating_add(WINDOW_ROWS).min(end);
-            self.score_window(&window, collector)?;
+            if self
+                .candidates
+                .is_none_or(|rows| any_bit_in(rows.words(), window.start, window.end - 1))
+            {
+                self.score_window(&window, collector)?;
+            }
             let cursors = self.cursors.iter_mut();
             let next_posting = cursors.filter_map(|cursor| cursor.seek(window.end)).min();
-            next_row = match self.prefix_matches {
-                Some(_) => Some(window.end),
-                None => next_posting,
+            next_row = match self.prefix_matches.is_empty() {
+                true => next_posting,
+                false => Some(window.end),
             };
         }
         Ok(())
@@ -187,7 +261,7 @@ impl Search<'_> {
     /// Collects the competitive rows of a window.
     fn score_window(&mut self, window: &Range<u32>, collector: &mut impl Collector) -> Result<()> {
         let threshold = collector.threshold();
-        let mut max_score = self.prefix_matches.as_ref().map_or(0.0, |_| PREFIX_SCORE);
+        let mut max_score: f64 = self.prefix_matches.iter().map(|(_, score)| score).sum();
         for cursor in &mut self.cursors {
             cursor.update_max_score(window);
             max_score += cursor.max_score;
@@ -195,13 +269,12 @@ impl Search<'_> {
         if max_score <= threshold {
             return Ok(());
         }
-        if self.prefix_matches.is_none()
+        if self.prefix_matches.is_empty()
             && let Some(cursor) = sole_cursor(&mut self.cursors)
         {
-            let (postings, scorer, weight) = (self.postings, self.scorer, cursor.weight);
-            let mut threshold = threshold;
+            let (scorer, mut threshold) = (cursor.scorer, threshold);
             return cursor.each_posting(window, self.candidates, threshold, |row, count| {
-                let score = scorer.term_score(weight, count, postings.length(row));
+                let score = scorer.score(row, count);
                 if score > threshold {
                     collector.offer(row, score);
                     threshold = collector.threshold();
@@ -232,25 +305,25 @@ impl Search<'_> {
         }
     }
 
-    /// Adds the scores of the prefix, and of the tokens from rank `first_essential` on.
+    /// Adds the scores of the prefixes, and of the tokens from rank `first_essential` on.
     fn scan_essential(&mut self, window: &Range<u32>, first_essential: usize) -> Result<()> {
-        let (postings, scorer, sums) = (self.postings, self.scorer, &mut self.sums);
-        if let Some(prefix_matches) = &self.prefix_matches {
+        let sums = &mut self.sums;
+        for (prefix_matches, score) in &self.prefix_matches {
             let words = prefix_matches
                 .words()
                 .iter()
                 .skip(window.start as usize / 64);
             for (word_index, word) in words.take(WINDOW_WORDS).enumerate() {
-                each_bit(*word, |bit| sums.add(word_index * 64 + bit, PREFIX_SCORE));
+                each_bit(*word, |bit| sums.add(word_index * 64 + bit, *score));
             }
         }
         for token in self.ranking.iter().skip(first_essential) {
             let Some(cursor) = self.cursors.get_mut(token.cursor) else {
                 continue;
             };
-            let weight = cursor.weight;
+            let scorer = cursor.scorer;
             cursor.each_posting(window, self.candidates, 0.0, |row, count| {
-                let score = scorer.term_score(weight, count, postings.length(row));
+                let score = scorer.score(row, count);
                 sums.add((row - window.start) as usize, score);
             })?;
         }
@@ -265,7 +338,7 @@ impl Search<'_> {
         mut ranks: Range<usize>,
         threshold: f64,
     ) -> Result<Range<usize>> {
-        let (postings, scorer, sums) = (self.postings, self.scorer, &mut self.sums);
+        let sums = &mut self.sums;
         while let Some(token) = self.ranking.get(ranks.clone()).and_then(<[_]>::last)
             && let Some(cursor) = self.cursors.get_mut(token.cursor)
         {
@@ -273,14 +346,11 @@ impl Search<'_> {
             if n_rows * POSTINGS_PER_LOOKUP <= cursor.postings_per_window {
                 return Ok(ranks);
             }
-            let weight = cursor.weight;
+            let scorer = cursor.scorer;
             cursor.each_posting(window, None, 0.0, |row, count| {
                 let offset = (row - window.start) as usize;
                 if sums.has_score(offset) {
-                    sums.add(
-                        offset,
-                        scorer.term_score(weight, count, postings.length(row)),
-                    );
+                    sums.add(offset, scorer.score(row, count));
                 }
             })?;
             ranks.end -= 1;
@@ -306,8 +376,7 @@ impl Search<'_> {
                 if let Some(cursor) = self.cursors.get_mut(token.cursor)
                     && let Some(count) = cursor.frequency(row)?
                 {
-                    let length = self.postings.length(row);
-                    sum += self.scorer.term_score(cursor.weight, count, length);
+                    sum += cursor.scorer.score(row, count);
                 }
             }
             if sum > threshold {

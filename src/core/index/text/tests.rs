@@ -11,7 +11,7 @@ use super::*;
 use crate::filter::RowMask;
 use crate::index::ScoredRow;
 use crate::rows::layout;
-use crate::types::tokens::Occurrence;
+use crate::types::tokens::{Occurrence, Symbols};
 use crate::types::{AttrId, AttributeType, Factor, FullText, NamespaceSchema, ScalarType};
 
 const ATTR: AttrId = AttrId(0);
@@ -404,6 +404,100 @@ proptest! {
             let part = at * BLOCK_ROWS..rows.len().min((at + 1) * BLOCK_ROWS);
             prop_assert_eq!(block.rows(), &rows[part.clone()]);
             prop_assert_eq!(block.counts(), &counts[part]);
+        }
+    }
+}
+
+#[test]
+fn terms_with_prefixes_are_those_of_a_full_listing_across_blocks() {
+    let word = |number: u32| format!("{:x}", number.wrapping_mul(2_654_435_761) >> (number % 20));
+    let texts = Vec::from_iter((0..20_000).map(|number| Some(word(number))));
+    let index = TextInMemory::of(&[rows(&texts)], ATTR, cut).expect("an index");
+    let all = index.terms(&[String::new()], |_| true).expect("terms");
+    for (length, step) in [(1, 2), (2, 3), (3, 1), (4, 7), (5, 101)] {
+        let numbers = (0..1_u32 << (4 * length)).step_by(step);
+        let prefixes = Vec::from_iter(numbers.map(|number| format!("{number:0length$x}")));
+        let has_prefix = |term: &&Box<str>| {
+            term.get(..length)
+                .is_some_and(|start| prefixes.binary_search(&start.to_owned()).is_ok())
+        };
+        let expected = Vec::from_iter(all.iter().filter(has_prefix).cloned());
+        assert!(!expected.is_empty());
+        assert_eq!(
+            index.terms(&prefixes, |_| true).expect("terms"),
+            expected,
+            "{length}"
+        );
+    }
+}
+
+#[test]
+fn symbols_are_stored_in_the_high_bits_of_a_position() {
+    let with_symbols = |_: &[&str], each: &mut dyn FnMut(&str, Occurrence)| {
+        each(
+            "c",
+            Occurrence {
+                position: 3,
+                symbols: Symbols::among(b"+@"),
+            },
+        );
+    };
+    let draft = build_text(
+        &[rows(&[Some(String::new())])],
+        ATTR,
+        TextDetail::Positions,
+        0,
+        with_symbols,
+    );
+    let positions = vec![0x83, 0x80, 0x80, 0x80, 0x80, 0x80, 0xc0, 0x10];
+    assert_eq!(
+        draft.expect("built").sections[0],
+        (TextSection::Positions, positions)
+    );
+}
+
+#[test]
+fn near_best_has_the_top_rows_of_a_weighted_sum_and_few_others() {
+    let n_rows = 9_000;
+    let clauses = [
+        (1, ["w0", "w7"], None, 1.0),
+        (2, ["w1", "w30"], Some("w2"), 0.3),
+        (1, ["w12", "w3"], None, 2.5),
+    ];
+    let live = RowMask::from_fn(n_rows, |row| row % 5 > 0);
+    let clauses = clauses.map(|(seed, tokens, prefix, factor)| {
+        let (index, file) = made(&texts(n_rows, seed));
+        let postings = postings(&index, &file, &tokens, prefix);
+        let scorer = Scorer::new(
+            &FullText::default(),
+            &[1, 1],
+            &postings.count(&live).expect("counts"),
+        );
+        (postings, scorer, factor)
+    });
+    let addends = clauses.each_ref().map(|(postings, scorer, factor)| Addend {
+        postings,
+        scorer,
+        factor: *factor,
+    });
+    let mut sums = vec![0.0; n_rows];
+    for addend in &addends {
+        for hit in addend.postings.all(addend.scorer, &live).expect("scores") {
+            sums[hit.row as usize] += addend.factor * hit.score;
+        }
+    }
+    let mut descending = sums.clone();
+    descending.sort_by(|a, b| b.total_cmp(a));
+    for k in [1, 10, 300] {
+        let (found, floor) = near_best(&addends, &live, k, 0.0).expect("rows");
+        let kth_score = descending[k - 1];
+        assert!(0.0 < floor && floor <= kth_score);
+        for (row, sum) in sums.iter().enumerate() {
+            assert!(
+                found.contains(row) == (*sum >= kth_score) || (sum - kth_score).abs() < 1e-6,
+                "{k}: {row}"
+            );
+            assert!(found.contains(row) || *sum < kth_score, "{k}: {row}");
         }
     }
 }

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::list::{Block, List};
 use super::positions::entry;
-use super::{ListLocation, Postings, TextIndex};
+use super::{ListLocation, Postings, TextDetail, TextIndex};
 use crate::error::Result;
 use crate::index::dictionary::KeyRange;
 use crate::index::verify::mismatch;
@@ -114,16 +114,19 @@ pub fn verify_positions(index: &TextIndex, expected: u64, file: &Bytes) -> Resul
     }
     let (all_keys, mut sum) = (KeyRange::all(), 0_u64);
     for block in index.dictionary.blocks(&all_keys) {
-        let ranges = index.located_block_ranges(block).into_iter();
+        let ranges = index.block_ranges(block, TextDetail::Positions);
         let blocks = ranges.map(|range| Ok((range.clone(), slice(file, range)?)));
         let (blocks, mut tokens) = (blocks.collect::<Result<Vec<_>>>()?, Vec::new());
-        index.locate(block, &all_keys, &blocks, |key, token| {
-            tokens.push((xxh3_64(key), token))
-        })?;
+        index.locate(
+            block,
+            &all_keys,
+            TextDetail::Positions,
+            &blocks,
+            |key, token| tokens.push((xxh3_64(key), token)),
+        )?;
         for (hash, token) in tokens {
-            let bytes = slice(file, token.positions.clone())?;
-            let mut cursor =
-                token.cursor(index.n_rows, |range| slice(file, range.clone()), &bytes)?;
+            let token = token.open(index.n_rows, |range| slice(file, range.clone()))?;
+            let mut cursor = token.cursor()?;
             let mut next_row = 0;
             while let Some(row) = cursor.seek(next_row)? {
                 cursor.each_occurrence(|occurrence| {

@@ -5,6 +5,7 @@ use arrow_array::{Float64Array, RecordBatch};
 use super::BoundKey;
 use crate::filter::Target;
 use crate::query::key;
+use crate::query::tiers::BoundTiers;
 use crate::rows::{self, ScalarColumn};
 
 /// The columns of an order's keys, types resolved; the id comes last.
@@ -31,10 +32,18 @@ impl<'a> KeyColumns<'a> {
     }
 
     /// Resolves the columns for an order by score, given one score per row.
-    pub(super) fn for_scores(scores: &'a Float64Array, batch: &'a RecordBatch) -> Self {
+    pub(super) fn for_scores(
+        has_tiers: bool,
+        scores: &'a Float64Array,
+        batch: &'a RecordBatch,
+    ) -> Self {
         let id = ScalarColumn::of(rows::id_column(batch).as_ref());
+        let tiers = has_tiers.then(|| (scalar_column(BoundTiers::column(), batch), true));
+        let columns = tiers
+            .into_iter()
+            .chain([(Some(ScalarColumn::Float(scores)), true), (id, false)]);
         Self {
-            columns: vec![(Some(ScalarColumn::Float(scores)), true), (id, false)],
+            columns: columns.collect(),
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A row's key is the concatenation of its values and its id, each as `key.rs` writes it. A descending value is
 //! inverted bit by bit. Missing values thus come first ascending and last descending, equal rows by id. A score is
-//! one descending value.
+//! one descending value, and so is the tier before it.
 
 mod columns;
 mod per_group;
@@ -22,11 +22,12 @@ pub use per_group::{BoundPer, cut};
 use super::key;
 use super::request::OrderKey;
 use super::score::BoundScore;
+use super::tiers::BoundTiers;
 use crate::error::{Error, Result};
 use crate::filter::{Columns, RowMask, Target};
 use crate::index::{IndexCoverage, Lookup, TopKey};
 use crate::rows::sparse;
-use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value, limits};
+use crate::types::{AttrId, AttributeType, DocId, NamespaceSchema, ScalarType, Value, limits};
 
 /// Cap on the initial heap capacity.
 const INITIAL_CAPACITY_MAX: usize = 1_024;
@@ -56,9 +57,54 @@ pub struct BoundOrder {
     pub by: OrderBy,
     /// The per-group limit.
     pub per: Option<BoundPer>,
+    /// The tiers of a search box, which count before its score.
+    pub tiers: Option<Arc<BoundTiers>>,
 }
 
 impl BoundOrder {
+    /// Creates an order without tiers.
+    pub fn new(by: OrderBy, per: Option<BoundPer>) -> Self {
+        Self {
+            by,
+            per,
+            tiers: None,
+        }
+    }
+
+    /// Encodes the key of a row from its `values`; `None` unless there is one for each sort key.
+    pub fn key_of(&self, values: &[Value], id: &DocId) -> Option<SortKey> {
+        match &self.by {
+            OrderBy::Keys(keys) if keys.len() == values.len() => Some(SortKey::new(
+                values.iter().zip(keys.iter().map(|key| key.descending)),
+                id,
+            )),
+            _ => None,
+        }
+    }
+
+    /// Encodes the key of a row in an order by score.
+    pub fn key_of_score(&self, (tier, score): (f64, f64), id: &DocId) -> SortKey {
+        let values = [Value::Float(tier), Value::Float(score)];
+        let values = values.iter().skip(usize::from(self.tiers.is_none()));
+        SortKey::new(values.map(|value| (value, true)), id)
+    }
+
+    /// Decodes the tier from a row's key; 0 without tiers.
+    pub fn tier_of(&self, key: &SortKey) -> f64 {
+        self.tiers
+            .as_ref()
+            .and_then(|_| key.number(0))
+            .unwrap_or(0.0)
+    }
+
+    /// Decodes the score from a row's key; `None` if the order is not by score.
+    pub fn score_of(&self, key: &SortKey) -> Option<f64> {
+        match self.by {
+            OrderBy::Keys(_) => None,
+            OrderBy::Score(_) => key.number(usize::from(self.tiers.is_some())),
+        }
+    }
+
     /// Adds the columns it reads, apart from the id, which is always read.
     pub fn columns(&self, into: &mut Columns) {
         match &self.by {
@@ -181,14 +227,33 @@ pub(super) fn not_found(name: &str) -> Error {
 pub struct SortKey(Box<[u8]>);
 
 impl SortKey {
+    /// Encodes values, each with whether it descends, and then an id.
+    fn new<'a>(values: impl Iterator<Item = (&'a Value, bool)>, id: &DocId) -> Self {
+        let mut bytes = Vec::new();
+        for (value, is_descending) in values {
+            let start = bytes.len();
+            key::encode_value(value, &mut bytes);
+            if is_descending {
+                bytes[start..].iter_mut().for_each(|byte| *byte = !*byte);
+            }
+        }
+        let id = match id {
+            DocId::Uint(id) => Value::Uint(*id),
+            DocId::Uuid(id) => Value::Uuid(*id),
+            DocId::String(id) => Value::String((**id).into()),
+        };
+        key::encode_value(&id, &mut bytes);
+        Self(bytes.into())
+    }
+
     /// The order-preserving bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Decodes the score; `None` if the order is not by score.
-    pub fn score(&self) -> Option<f64> {
-        let inverted_key: Vec<u8> = self.0.iter().take(9).map(|byte| !byte).collect();
+    /// Decodes one of the descending numbers that it begins with.
+    fn number(&self, index: usize) -> Option<f64> {
+        let inverted_key = self.0.as_chunks::<9>().0.get(index)?.map(|byte| !byte);
         match key::decode(ScalarType::Float, &mut inverted_key.as_slice()) {
             Some(Value::Float(score)) => Some(score),
             _ => None,
@@ -272,7 +337,7 @@ impl OrderTop {
                 let mut matches = scores.found;
                 matches.and(mask);
                 let values = scores.values.into();
-                let columns = KeyColumns::for_scores(&values, batch);
+                let columns = KeyColumns::for_scores(order.tiers.is_some(), &values, batch);
                 self.offer_resolved(batch_index, batch, &columns, &matches);
             }
         }

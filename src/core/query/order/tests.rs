@@ -119,7 +119,7 @@ proptest! {
 
         let cut = cut.min(rows.len());
         let (left, right) = (batch_of(&rows[..cut]), batch_of(&rows[cut..]));
-        let order = Arc::new(BoundOrder { by: OrderBy::Keys(bound), per: per.clone() });
+        let order = Arc::new(BoundOrder::new(OrderBy::Keys(bound), per.clone()));
         let mut top = OrderTop::new(Arc::clone(&order), k);
         top.offer_rows(0, &left, &RowMask::all(left.num_rows()));
         let mut other = OrderTop::new(order, k);
@@ -189,7 +189,7 @@ fn tied_row_of_a_later_batch_enters_top_k_if_its_id_is_smaller() {
     for per in [None, Some(none_alike)] {
         let keys = bind_order(&[key("int", true)], &schema).expect("binds");
         let by = OrderBy::Keys(keys);
-        let mut top = OrderTop::new(Arc::new(BoundOrder { by, per }), 5);
+        let mut top = OrderTop::new(Arc::new(BoundOrder::new(by, per)), 5);
         for (number, batch) in batches.iter().enumerate() {
             top.offer_rows(number, batch, &RowMask::all(batch.num_rows()));
         }

@@ -20,7 +20,7 @@ pub(super) enum Clause {
         filter: Filter,
     },
     Boost(f64, Box<Clause>),
-    /// A correction, variant or synonym. The terms of a phrase score even where they lie apart, which saves reading texts.
+    /// A correction, variant or synonym. The terms of a phrase score even where they lie apart, which needs no positions.
     Inexact(Box<Clause>),
     Group(Group),
 }
@@ -128,11 +128,6 @@ impl Clause {
                 clauses.flat_map(Self::leaves).collect()
             }
         }
-    }
-
-    /// The part of a word's alternatives that concerns the text of one attribute.
-    pub(super) fn within(&self, name: &str) -> Option<Self> {
-        self.retained(&|leaf| matches!(leaf, Self::Text { attribute, .. } if attribute == name))
     }
 
     /// The alternatives of a word that pass `keep`; `None` if there are none.

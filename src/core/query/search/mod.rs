@@ -1,7 +1,7 @@
 //! The search box: text as people type it, translated to a filter and a score. No text is an error.
 //!
 //! Must not know: stored data; the caller looks up the terms and rows that it needs. Read `syntax.rs`, `resolve/` and
-//! `lower.rs` in this order, then `variants.rs`, `typos.rs`, `synonyms.rs`, `tiers/` and `semantic.rs`.
+//! `lower.rs` in this order, then `variants.rs`, `typos.rs`, `synonyms.rs`, `tiers.rs` and `semantic.rs`.
 //! The language: `docs/api/search.md`.
 
 mod clause;
@@ -12,7 +12,7 @@ mod resolve;
 pub mod semantic;
 pub mod synonyms;
 mod syntax;
-pub mod tiers;
+mod tiers;
 pub mod typos;
 pub mod variants;
 
@@ -20,13 +20,14 @@ use std::sync::Arc;
 
 use super::facets::Facet;
 use super::request::{Compute, Query, RankBy, Subquery};
+use super::tiers::Tiers;
 use crate::error::Result;
 use crate::types::NamespaceSchema;
 use crate::types::filter::Filter;
 
 use self::clause::Clause;
 use self::synonyms::Thesaurus;
-use self::tiers::Tiers;
+use self::tiers::PlainWord;
 use self::typos::{Correction, Word};
 use self::variants::{TypedWord, Variant};
 
@@ -91,7 +92,9 @@ pub struct Translation {
     /// The words that may have variants.
     pub typed_words: Vec<TypedWord>,
     /// The order of the rows that have all words, if scores alone do not give it.
-    pub tiers: Option<Tiers>,
+    tiers: Option<Arc<Tiers>>,
+    /// The operands of the root that score, if they are all plain words.
+    plain_words: Vec<PlainWord>,
     /// The summary for the response.
     pub interpretation: Interpretation,
 }
@@ -180,6 +183,24 @@ impl SearchBox {
 }
 
 impl Translation {
+    /// The tiers by which it ranks the rows of `base`, if any.
+    pub fn tiers_for(&self, base: &Subquery) -> Option<&Arc<Tiers>> {
+        let is_unranked = matches!(base, Subquery::Rows(query) if query.rank_by == RankBy::Id);
+        self.tiers.as_ref().filter(|_| is_unranked)
+    }
+
+    /// Whether it has several words, and few enough that some row may have them all.
+    pub fn has_several_plain_words(&self) -> bool {
+        self.tiers.is_some() && self.plain_words.len() > 1
+    }
+
+    /// The query for the best row by the plain words alone, with its tiers.
+    pub fn best_match_query(&self) -> Option<(Query, &Arc<Tiers>)> {
+        let words = self.plain_words.iter().map(|word| word.clause.clone());
+        let score = lower::score(&Clause::any(words.collect())?);
+        Some((Query::new(RankBy::Score(score), 1), self.tiers.as_ref()?))
+    }
+
     /// Makes the highlights of a query mark the words of the search, unless they name their own.
     fn add_highlights(&self, query: &mut Query) {
         for (_, compute) in &mut query.compute {

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::tiers::SYMBOLS;
 use super::variants::fold;
 use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::text::{Analyzer, QueryTokens, analyze_query};
+use crate::types::tokens::SYMBOLS;
 use crate::types::{Analysis, NamespaceSchema, Tokenizer};
 
 /// Bytes of the stored rules. Every manifest holds them.

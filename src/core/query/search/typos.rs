@@ -5,7 +5,7 @@
 //! correction does not depend on where rows are stored.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::variants::letter_bits;
 use crate::text::{Analyzer, analyze_query, is_unspaced};
@@ -36,7 +36,8 @@ pub struct Word {
 pub struct Term {
     /// The attribute.
     pub attribute: String,
-    analysis: Analysis,
+    /// The analyzer settings.
+    pub analysis: Analysis,
     /// The analyzed word.
     pub token: Box<str>,
     /// The prefix that an unfinished word also matches.
@@ -110,7 +111,7 @@ impl Word {
     }
 
     /// A test of whether a dictionary term is close enough to `term`.
-    pub fn is_near(&self, term: &Term) -> impl Fn(&str) -> bool + Clone + Send + Sync + 'static {
+    pub fn is_near(&self, term: &Term) -> impl Fn(&str) -> bool + Clone + Send + Sync + use<> {
         let (token, max_edits) = (term.token.clone(), self.edits_max());
         let (n_letters, letters) = (token.chars().count(), letter_bits(&token));
         move |other| {
@@ -121,34 +122,46 @@ impl Word {
                 .max((other_letters & !letters).count_ones()) as usize
                 <= max_edits
                 && other.chars().count().abs_diff(n_letters) <= max_edits
-                && strsim::osa_distance(&token, other) <= max_edits
+                && is_within_edits(&token, other, max_edits)
         }
     }
 
-    /// Lists the candidates for `term`, ascending by token. `similar` are the dictionary's terms that have its initial and pass
-    /// [`Self::is_near`].
-    pub fn candidates(&self, term: &Term, similar: Vec<Box<str>>) -> Vec<Candidate> {
-        let mut candidates = Vec::new();
+    /// The spellings one edit away, analyzed as `term` is.
+    pub fn neighbours(&self, term: &Term) -> Vec<Candidate> {
+        let mut neighbours = Vec::new();
         let mut analyzer = Analyzer::new(&term.analysis);
         let typed_text = if term.analysis.case_sensitive {
             self.text.clone()
         } else {
             self.text.to_lowercase()
         };
-        let (initial, is_near) = (term.initial(), self.is_near(term));
-        let stored_terms: BTreeSet<&str> = similar.iter().map(AsRef::as_ref).collect();
         for text in one_edit_away(&typed_text) {
             analyzer.each_token(&text, &mut |token| {
-                // The scan would have found the others, and each candidate costs a lookup.
-                if !token.starts_with(&initial) || stored_terms.contains(token) || !is_near(token) {
-                    candidates.push(Candidate {
-                        token: token.into(),
-                        text: text.clone(),
-                        edits: 1,
-                    });
-                }
+                neighbours.push(Candidate {
+                    token: token.into(),
+                    text: text.clone(),
+                    edits: 1,
+                });
             });
         }
+        neighbours
+    }
+
+    /// Whether a scan for the terms that have the initial of `term` and pass [`Self::is_near`] finds a token, if it is stored.
+    pub fn is_scanned(&self, term: &Term) -> impl Fn(&str) -> bool + use<> {
+        let (initial, is_near) = (term.initial(), self.is_near(term));
+        move |token| token.starts_with(&initial) && is_near(token)
+    }
+
+    /// Lists the candidates for `term`, ascending by token. `neighbours` are those from [`Self::neighbours`] that may be stored, and
+    /// `similar` are the terms that the scan has found.
+    pub fn candidates(
+        &self,
+        term: &Term,
+        neighbours: Vec<Candidate>,
+        similar: Vec<Box<str>>,
+    ) -> Vec<Candidate> {
+        let mut candidates = neighbours;
         let to_candidate = |token: Box<str>, edits: usize| Candidate {
             text: token.to_string(),
             token,
@@ -178,6 +191,20 @@ impl Word {
         candidates.sort_by(|a, b| (&a.token, a.edits).cmp(&(&b.token, b.edits)));
         candidates.dedup_by(|later, first| later.token == first.token);
         candidates
+    }
+
+    /// Whether candidates with at most these frequencies may replace a word of `own_frequency`.
+    pub fn may_correct(own_frequency: u64, candidates: &[(String, Candidate, u64)]) -> bool {
+        let mut totals: BTreeMap<&str, u64> = BTreeMap::new();
+        for (_, candidate, frequency) in candidates
+            .iter()
+            .filter(|(_, candidate, _)| candidate.edits > 0)
+        {
+            *totals.entry(&candidate.text).or_default() += frequency;
+        }
+        totals
+            .into_values()
+            .any(|total| total >= (FREQUENCY_RATIO_MIN * own_frequency).max(1))
     }
 
     /// Chooses among candidates, each given with its attribute and document frequency; `None` if none occurs.
@@ -230,6 +257,28 @@ impl Term {
     }
 }
 
+/// Whether two words are at most `max_edits` apart. Mostly their common beginning and end leave no distance to compute.
+fn is_within_edits(word: &str, other: &str, max_edits: usize) -> bool {
+    let common_bytes = |(a, b): (char, char)| (a == b).then(|| a.len_utf8());
+    let start: usize = word
+        .chars()
+        .zip(other.chars())
+        .map_while(common_bytes)
+        .sum();
+    let (word, other) = (&word[start..], &other[start..]);
+    let end: usize = word
+        .chars()
+        .rev()
+        .zip(other.chars().rev())
+        .map_while(common_bytes)
+        .sum();
+    let (word, other) = (&word[..word.len() - end], &other[..other.len() - end]);
+    let n_letters = word.chars().count().max(other.chars().count());
+    // A single edit changes two neighbouring letters at most.
+    n_letters <= max_edits
+        || ((max_edits > 1 || n_letters == 2) && strsim::osa_distance(word, other) <= max_edits)
+}
+
 /// The spellings after one transposition, deletion, insertion or substitution, with the word's own letters and, for a Latin
 /// word, `a` to `z`.
 fn one_edit_away(word: &str) -> Vec<String> {
@@ -259,4 +308,19 @@ fn one_edit_away(word: &str) -> Vec<String> {
         );
     }
     spellings
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::is_within_edits;
+
+    proptest! {
+        #[test]
+        fn shortcuts_agree_with_the_edit_distance(word in "[abé]{0,6}", other in "[abé]{0,6}", max_edits in 1_usize..3) {
+            let distance = strsim::osa_distance(&word, &other);
+            prop_assert_eq!(is_within_edits(&word, &other, max_edits), distance <= max_edits);
+        }
+    }
 }

@@ -293,11 +293,10 @@ pub fn may_write_any(words: &[TypedWord], term: &str) -> bool {
             .iter()
             .any(|word| word.may_be_in(folded_term, letters))
     };
-    has_other_spelling(term)
-        && match term.is_ascii() {
-            true => is_in_any(term),
-            false => is_in_any(&fold(term)),
-        }
+    match term.is_ascii() {
+        true => is_in_any(term) && has_other_spelling(term),
+        false => has_other_spelling(term) && is_in_any(&fold(term)),
+    }
 }
 
 /// The factor on the score of a variant, given the documents that have it, that have the word as typed, and that have any text. A

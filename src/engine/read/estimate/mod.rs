@@ -273,9 +273,6 @@ impl Replay {
                     let share = model.trace.reader.segment().rows as f64 / n_rows;
                     model.look_up_words(&translation.words);
                     model.look_up_variants(&translation.typed_words, share);
-                    if let Some(tiers) = &translation.tiers {
-                        model.read_window(tiers, share);
-                    }
                 }
             }
             let facets = prepared

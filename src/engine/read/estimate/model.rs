@@ -5,9 +5,9 @@ use crate::filter::{self, BoundFilter, Columns, Target, Verdict};
 use crate::format::segment::Region;
 use crate::index::{self, IndexCoverage};
 use crate::query::order::{BoundOrder, OrderBy};
-use crate::query::search::tiers::{READ_ROWS, Tiers, WORDS_MAX};
 use crate::query::search::typos::Word;
 use crate::query::search::variants::TypedWord;
+use crate::query::tiers::{BoundTiers, READ_ROWS, WORDS_MAX};
 use crate::query::{BoundQuery, BoundRank, BoundTotals};
 use crate::read::bind::BoundSubquery;
 use crate::read::fetch;
@@ -25,6 +25,8 @@ const DRAWS_MAX: f64 = 512.0;
 const PAGE_ROWS: f64 = 1_024.0;
 /// The stored size of a full page of documents.
 const PAGE_BYTES: f64 = 6_144.0;
+/// The stored size from which the values of a column outgrow a dictionary at once.
+const DICTIONARY_ROW_BYTES_MAX: f64 = 32.0;
 const ID_BLOCK_BYTES: f64 = 8_192.0;
 const DICTIONARY_BLOCK_BYTES: f64 = 16_384.0;
 const DICTIONARY_ENTRY_BYTES: f64 = 16.0;
@@ -112,19 +114,37 @@ impl<'a> SegmentModel<'a> {
         }
     }
 
-    /// Reads the texts of the best rows that have all words of a search. The segment has this `share` of all rows.
-    pub(super) fn read_window(&mut self, tiers: &Tiers, share: f64) {
-        // The words of a search occur together more often than by chance.
-        let together_share: f64 = tiers.words().map(|word| word_share(word).sqrt()).product();
-        let n_matches = self.rows * together_share * RARE_WORD_SHARE.sqrt();
-        let names = tiers.attributes().into_iter();
-        let attributes = names.filter_map(|name| self.schema.get(name));
-        let mut columns = Columns::default();
-        columns
-            .attrs
-            .extend(attributes.map(|attribute| attribute.id));
-        let n_rows = n_matches.min(share * READ_ROWS as f64);
-        self.documents(Stage::Residual, &columns, n_rows);
+    /// Reads the positions of the words of a search, or in an older segment the texts of the best rows that have them all.
+    fn tiers(&mut self, tiers: &BoundTiers) {
+        let (mut columns, mut n_matches) = (Columns::default(), 0.0_f64);
+        for field in tiers.fields.iter().filter(|_| tiers.weighs_positions()) {
+            let tokens: Vec<Box<str>> = field.terms.iter().map(|term| term.text.clone()).collect();
+            if !self.positions(field.attr, &tokens) {
+                columns.attrs.insert(field.attr);
+            }
+            // The words of a search occur together more often than by chance.
+            let together_share: f64 = tokens
+                .iter()
+                .map(|token| word_share(token).sqrt())
+                .product();
+            n_matches = n_matches.max(self.rows * together_share * RARE_WORD_SHARE.sqrt());
+        }
+        self.documents(Stage::Residual, &columns, n_matches.min(READ_ROWS as f64));
+    }
+
+    /// Reads the positions of tokens; returns whether the index has any.
+    fn positions(&mut self, attr: AttrId, tokens: &[Box<str>]) -> bool {
+        let region = Region::Positions(attr);
+        let read = |token: &str| {
+            self.trace.read_at(
+                region,
+                dictionary_position(token),
+                self.rows * word_share(token),
+            )
+        };
+        let reads = tokens.iter().filter_map(|token| read(token)).collect();
+        self.trace.read(Stage::Lists, Unit::Pieces, reads);
+        self.trace.layout.bytes(region) > 0
     }
 
     /// Runs a subquery that matches `matching` rows here and `total_matching` in the namespace.
@@ -188,19 +208,9 @@ impl<'a> SegmentModel<'a> {
                 if !is_cached {
                     self.postings(*attr, &tokens, prefix);
                 }
-                let positions = Region::Positions(*attr);
-                if !test.ignores_positions() && self.trace.layout.bytes(positions) == 0 {
+                let unread_tokens = if is_cached { &[][..] } else { &tokens };
+                if !test.ignores_positions() && !self.positions(*attr, unread_tokens) {
                     residual.attrs.insert(*attr);
-                } else if !test.ignores_positions() && !is_cached {
-                    let read = |token: &str| {
-                        self.trace.read_at(
-                            positions,
-                            dictionary_position(token),
-                            self.rows * word_share(token),
-                        )
-                    };
-                    let reads = tokens.iter().filter_map(|token| read(token)).collect();
-                    self.trace.read(Stage::Lists, Unit::Pieces, reads);
                 }
                 return;
             }
@@ -328,8 +338,11 @@ impl<'a> SegmentModel<'a> {
 
     fn rank(&mut self, query: &BoundQuery, matching: f64, total_matching: f64) -> SearchWork {
         let k = query.wanted() as f64;
+        if let Some(tiers) = query.tiers() {
+            self.tiers(tiers);
+        }
         let mut columns = fetch::result_columns(query);
-        let winners = (query.limit as f64).min(total_matching) * matching / total_matching;
+        let mut winners = (query.limit as f64).min(total_matching) * matching / total_matching;
         let mut work = SearchWork::default();
         match &query.rank {
             BoundRank::Vector {
@@ -355,6 +368,16 @@ impl<'a> SegmentModel<'a> {
                 self.documents(Stage::Attributes, &columns, winners.min(pages));
                 return work;
             }
+            BoundRank::Order(order) if order.is_by_text_alone() => {
+                let tokens = query
+                    .texts
+                    .iter()
+                    .flat_map(|text| text.tokens.iter().chain(&text.prefix));
+                winners =
+                    winners.min(matching * tokens.map(|token| word_share(token)).sum::<f64>());
+                columns.id = !columns.attrs.is_empty();
+                self.ids(if columns.id { 0.0 } else { winners });
+            }
             BoundRank::Order(order) => self.order(order, k.min(matching), matching),
         }
         self.documents(Stage::Attributes, &columns, winners);
@@ -365,9 +388,6 @@ impl<'a> SegmentModel<'a> {
         let mut columns = Columns::default();
         order.columns(&mut columns);
         columns.id = true;
-        if order.is_by_text_alone() {
-            return self.ids(k);
-        }
         let is_indexed = |attr: &AttrId| self.trace.layout.bytes(Region::Index(*attr)) > 0;
         let candidates = match (&order.by, order.by_sparse()) {
             (_, Some((attr, query))) => {
@@ -386,6 +406,11 @@ impl<'a> SegmentModel<'a> {
                     .attrs
                     .iter()
                     .for_each(|attr| self.read_whole(Stage::Ranking, Region::Index(*attr)));
+                if !columns.attrs.is_empty()
+                    && !columns.attrs.iter().any(|attr| self.has_dictionary(*attr))
+                {
+                    return self.ids(k);
+                }
                 k
             }
             _ => matching,
@@ -528,12 +553,17 @@ impl<'a> SegmentModel<'a> {
                 n_rows,
                 (row_bytes * PAGE_ROWS).min(PAGE_BYTES).max(row_bytes),
             );
-            // A column chunk starts with its dictionary.
+            // A column chunk starts with its dictionary, unless its values are long.
+            let n_dictionaries = if row_bytes < DICTIONARY_ROW_BYTES_MAX {
+                pages.len()
+            } else {
+                0
+            };
             let chunks = self
                 .trace
                 .region_reads(region)
                 .into_iter()
-                .take(pages.len());
+                .take(n_dictionaries);
             reads.extend(
                 chunks
                     .map(|(region, chunk)| (region, chunk.start..chunk.start + 1))

@@ -293,7 +293,11 @@ fn describe_ranking(source: &Source, query: &BoundQuery) -> String {
             } else {
                 ""
             };
-            format!("{}{group_limit_note}", describe_order(order))
+            let tier_note = match order.tiers {
+                Some(_) => "rows with all words first, by their spellings and positions, then ",
+                None => "",
+            };
+            format!("{tier_note}{}{group_limit_note}", describe_order(order))
         }
     }
 }

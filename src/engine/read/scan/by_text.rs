@@ -1,25 +1,34 @@
 //! Ranking by text score: posting lists yield a part's candidates, then any other sort keys are read.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
+use arrow_array::RecordBatch;
 use futures::stream::TryStreamExt;
 
 use super::chunks::matching_in_chunk;
 use super::filter::matching_rows;
-use super::top::{SortedRow, top_of_batch};
+use super::tiers;
+use super::top::{ScoredCandidate, SegmentTop, SortedRow, top_of_batch};
 use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, Columns, RowMask};
-use crate::index::ScoredRow;
+use crate::index::{Addend, ScoredRow, near_best};
 use crate::lsm::Chunk;
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::query::score::BoundScore;
+use crate::query::tiers::{BoundTiers, FullMatches};
 use crate::read::source::{Clause, Part, PartId, ScoreColumns, Source, Texts};
 use crate::rows;
 use crate::segment::{BatchRows, SegmentBatch};
 use crate::types::{AttrId, DocId, IdKind, limits};
+
+/// The weights with which no score underflows or overflows, so that bounds on scores hold.
+const ORDINARY_WEIGHTS: RangeInclusive<f64> = 1e-100..=1e100;
+
+/// The weight of each score column, and the rows whose tiers count before the sum.
+type WeightedSum<'a> = (&'a [(AttrId, f64)], Option<&'a FullMatches>);
 
 /// Candidate rows of a part, ascending, and their scores.
 struct Candidates {
@@ -36,6 +45,46 @@ impl Candidates {
             score_columns: vec![(clause.column, scores)],
         }
     }
+
+    /// A batch of the score columns, with the numbers of the rows as their ids. In a segment, both have the same order.
+    fn numbered_batch(&self) -> Result<RecordBatch> {
+        let ids: Vec<DocId> = self
+            .rows
+            .iter()
+            .map(|row| DocId::Uint((*row).into()))
+            .collect();
+        rows::with_numbers(
+            &rows::of_ids(IdKind::Uint, &ids)?,
+            self.score_columns.clone(),
+        )
+    }
+
+    /// Evaluates a score that reads only text.
+    fn scored(&self, segment: usize, score: &BoundScore) -> Result<Vec<ScoredCandidate>> {
+        if self.rows.is_empty() {
+            return Ok(Vec::new());
+        }
+        let scores = score.eval(&self.numbered_batch()?);
+        let tiers = self
+            .score_columns
+            .iter()
+            .find(|(column, _)| *column == BoundTiers::column());
+        let candidate = |index: usize| ScoredCandidate {
+            rank: (
+                tiers.map_or(0.0, |(_, tiers)| tiers[index]),
+                scores.values[index],
+            ),
+            segment,
+            row: self.rows[index],
+        };
+        Ok(scores.found.iter().map(candidate).collect())
+    }
+
+    fn with_tiers(mut self, matches: Option<&FullMatches>) -> Self {
+        self.score_columns
+            .extend(matches.map(|matches| matches.column(&self.rows)));
+        self
+    }
 }
 
 /// Returns the top `k` live, matching rows of a segment by a score that involves text. Errors: from the reader.
@@ -45,15 +94,16 @@ pub(in crate::read) async fn top_in_segment(
     order: &Arc<BoundOrder>,
     score: &BoundScore,
     k: usize,
-) -> Result<Vec<SortedRow>> {
+) -> Result<SegmentTop> {
     let live_mask = match filter {
         None => Arc::clone(&part.live_mask),
         Some(filter) => Arc::new(matching_rows(part, filter).await?),
     };
     let texts = part.texts.clone();
     let texts = texts.ok_or_else(not_looked_up)?;
+    let matches = tiers::in_segment(part, &texts, order, &live_mask, k).await?;
     let is_text_only = order.is_by_text_alone();
-    let (segment_number, score, shared_order) =
+    let (segment_number, shared_score, shared_order) =
         (part.segment_number, score.clone(), Arc::clone(order));
     let find = move || {
         if is_text_only {
@@ -61,30 +111,31 @@ pub(in crate::read) async fn top_in_segment(
                 &texts,
                 segment_number,
                 &live_mask,
-                (&score, &shared_order),
+                (&shared_score, &shared_order, matches.as_ref()),
                 k,
             )
         } else {
-            candidates(&texts, PartId::Segment(segment_number), &live_mask, &score)
+            let all = candidates(
+                &texts,
+                PartId::Segment(segment_number),
+                &live_mask,
+                &shared_score,
+            )?;
+            Ok(all.with_tiers(matches.as_ref()))
         }
     };
     let n_bytes = part.live_mask.len() as u64 / 8;
-    let Candidates {
-        rows,
-        score_columns,
-    } = part.compute.run_sized(n_bytes, find).await??;
-    let order = Arc::clone(order);
-    if is_text_only
-        && let Some(ids) = part
-            .or_fall_back(part.reader.ids_of(&rows).await)?
-            .flatten()
-    {
-        let top_rows = Candidates {
+    let found = part.compute.run_sized(n_bytes, find).await??;
+    if is_text_only {
+        return found.scored(segment_number, score).map(SegmentTop::Scored);
+    }
+    let (
+        Candidates {
             rows,
             score_columns,
-        };
-        return rank_candidates(PartId::Segment(segment_number), top_rows, &ids, &order, k);
-    }
+        },
+        order,
+    ) = (found, Arc::clone(order));
     let mut columns = Columns::default();
     order.columns(&mut columns);
     let score_columns = Arc::new(score_columns);
@@ -113,7 +164,9 @@ pub(in crate::read) async fn top_in_segment(
         .reader
         .columns(&attrs, true, Some(rows), &part.scan, rank_batch);
     let top_rows: Vec<Vec<SortedRow>> = batches.await?.try_collect().await?;
-    Ok(top_rows.into_iter().flatten().collect())
+    Ok(SegmentTop::Ordered(
+        top_rows.into_iter().flatten().collect(),
+    ))
 }
 
 fn not_looked_up() -> Error {
@@ -160,10 +213,22 @@ fn top_in_chunk(
     let text_ranking = source.texts.as_deref().zip(order.by_text());
     let (texts, score) = text_ranking.ok_or_else(not_looked_up)?;
     let part = PartId::Tail(chunk_number);
-    let matches = match texts.only_clause(score) {
-        Some(clause) => top_with_ties(clause, part, live_mask, k)?,
-        None => candidates(texts, part, live_mask, score)?,
+    let full_matches = tiers::in_chunk(source, chunk, order, live_mask, k)?;
+    let matches = match (texts.only_clause(score), score.text_weights()) {
+        (Some(clause), _) if full_matches.is_none() => {
+            top_with_ties(texts, clause, part, live_mask, k)?
+        }
+        (_, Some(weights)) => {
+            let rows =
+                competitive_rows(texts, part, live_mask, (&weights, full_matches.as_ref()), k)?;
+            if rows.count() == 0 {
+                return Ok(Vec::new());
+            }
+            candidates(texts, part, &rows, score)?
+        }
+        (_, None) => candidates(texts, part, live_mask, score)?,
     };
+    let matches = matches.with_tiers(full_matches.as_ref());
     if matches.rows.is_empty() {
         return Ok(Vec::new());
     }
@@ -178,6 +243,7 @@ fn top_in_chunk(
 
 /// Returns the rows of a part that score at least as high as the `k`-th. Ties are broken later, by id.
 fn top_with_ties(
+    texts: &Texts,
     clause: &Clause,
     part: PartId,
     live_mask: &RowMask,
@@ -186,9 +252,9 @@ fn top_with_ties(
     let postings = clause.postings(part)?;
     let best = |k, floor| postings.best(&clause.scorer, live_mask, k, floor);
     // One more row shows whether any ties with the last.
-    let mut matches = best(k + 1, clause.floor())?;
+    let mut matches = best(k + 1, texts.floor())?;
     if let Some(kth_score) = matches.get(k.wrapping_sub(1)).map(|hit| hit.score) {
-        clause.raise_floor(kth_score);
+        texts.raise_floor(kth_score);
         if matches.get(k).is_some_and(|hit| hit.score == kth_score) {
             matches = best(usize::MAX, kth_score)?;
         }
@@ -260,29 +326,33 @@ fn top_candidates(
     texts: &Texts,
     segment_number: usize,
     live_mask: &RowMask,
-    (score, order): (&BoundScore, &Arc<BoundOrder>),
+    (score, order, matches): (&BoundScore, &Arc<BoundOrder>, Option<&FullMatches>),
     k: usize,
 ) -> Result<Candidates> {
     let part = PartId::Segment(segment_number);
-    if let Some(clause) = texts.only_clause(score) {
+    if let Some(clause) = texts.only_clause(score).filter(|_| matches.is_none()) {
         let postings = clause.postings(part)?;
-        let mut best_rows = postings.best(&clause.scorer, live_mask, k, clause.floor())?;
+        let mut best_rows = postings.best(&clause.scorer, live_mask, k, texts.floor())?;
         if let Some(kth_row) = best_rows.last().filter(|_| best_rows.len() == k) {
-            clause.raise_floor(kth_row.score);
+            texts.raise_floor(kth_row.score);
         }
         best_rows.sort_unstable_by_key(|scored_row| scored_row.row);
         return Ok(Candidates::from_clause(clause, &best_rows));
     }
     if let Some(weights) = score.text_weights() {
-        return top_by_weighted_sum(texts, part, live_mask, &weights, k);
+        let rows = competitive_rows(texts, part, live_mask, (&weights, matches), k)?;
+        return Ok(
+            top_by_weighted_sum(texts, part, &rows, (&weights, matches), k)?.with_tiers(matches),
+        );
     }
-    let Candidates {
-        rows,
-        score_columns,
-    } = candidates(texts, part, live_mask, score)?;
-    // Rows are sorted by id, so row numbers can break ties.
-    let ids: Vec<DocId> = rows.iter().map(|row| DocId::Uint((*row).into())).collect();
-    let batch = rows::with_numbers(&rows::of_ids(IdKind::Uint, &ids)?, score_columns.clone())?;
+    let all = candidates(texts, part, live_mask, score)?.with_tiers(matches);
+    let (
+        batch,
+        Candidates {
+            rows,
+            score_columns,
+        },
+    ) = (all.numbered_batch()?, all);
     let mut top = OrderTop::new(Arc::clone(order), k);
     top.offer_rows(0, &batch, &RowMask::all(rows.len()));
     let mut chosen_indexes: Vec<usize> =
@@ -299,12 +369,62 @@ fn top_candidates(
     })
 }
 
+/// Returns a superset of the top `k` rows of a part by a weighted sum of clauses, with all ties.
+fn competitive_rows(
+    texts: &Texts,
+    part: PartId,
+    live_mask: &RowMask,
+    (weights, matches): WeightedSum<'_>,
+    k: usize,
+) -> Result<RowMask> {
+    if weights
+        .iter()
+        .any(|(_, weight)| !ORDINARY_WEIGHTS.contains(weight))
+    {
+        return Ok(live_mask.clone());
+    }
+    let addends = weights.iter().map(|(column, factor)| {
+        let clause = texts
+            .clauses
+            .iter()
+            .find(|clause| clause.column == *column)
+            .ok_or_else(not_looked_up)?;
+        Ok(Addend {
+            postings: clause.postings(part)?,
+            scorer: &clause.scorer,
+            factor: *factor,
+        })
+    });
+    let addends: Vec<Addend<'_>> = addends.collect::<Result<_>>()?;
+    let (mut rows, contested) = matches
+        .unwrap_or(&FullMatches::default())
+        .split(k, live_mask.len());
+    let n_missing = k - rows.count();
+    match contested {
+        Some(tier) => {
+            // In no part can a row without a tier be in the result.
+            texts.raise_floor(f64::MAX);
+            rows.or(&near_best(&addends, &tier, n_missing, 0.0)?.0);
+        }
+        None if texts.floor() < f64::MAX => {
+            let mut others = rows.clone();
+            others.not();
+            others.and(live_mask);
+            let (best_rows, floor) = near_best(&addends, &others, n_missing, texts.floor())?;
+            texts.raise_floor(floor);
+            rows.or(&best_rows);
+        }
+        None => {}
+    }
+    Ok(rows)
+}
+
 /// Returns the top `k` rows of a segment by a weighted sum of clauses. Only they get a score column for every clause.
 fn top_by_weighted_sum(
     texts: &Texts,
     part: PartId,
     live_mask: &RowMask,
-    weights: &[(AttrId, f64)],
+    (weights, full_matches): WeightedSum<'_>,
     k: usize,
 ) -> Result<Candidates> {
     let mut matches_by_column = BTreeMap::new();
@@ -329,10 +449,15 @@ fn top_by_weighted_sum(
         addend.row == sum.row
     });
     if k < sums.len() {
-        sums.select_nth_unstable_by(k, |a, b| {
-            b.score.total_cmp(&a.score).then(a.row.cmp(&b.row))
+        let tier = |sum: &ScoredRow| full_matches.map_or(0, |matches| matches.tier(sum.row));
+        let mut ranked: Vec<(u32, ScoredRow)> =
+            sums.into_iter().map(|sum| (tier(&sum), sum)).collect();
+        ranked.select_nth_unstable_by(k, |(tier_a, a), (tier_b, b)| {
+            (tier_b.cmp(tier_a))
+                .then(b.score.total_cmp(&a.score))
+                .then(a.row.cmp(&b.row))
         });
-        sums.truncate(k);
+        sums = ranked.into_iter().take(k).map(|(_, sum)| sum).collect();
         sums.sort_unstable_by_key(|sum| sum.row);
     }
     let score_columns = matches_by_column.into_iter().map(|(column, matches)| {

@@ -1,9 +1,9 @@
 //! The chunks of the tail: their visible rows, and their division among threads.
 
-use super::chunk_text::ChunkText;
 use crate::error::Result;
 use crate::filter::{self, BoundFilter, RowMask, TokenTest};
 use crate::lsm::{Chunk, TailView};
+use crate::namespace::ChunkText;
 use crate::read::source::Source;
 use crate::rows;
 

@@ -4,7 +4,6 @@
 //! then `filter.rs` and `tail.rs`.
 
 mod by_text;
-pub(super) mod chunk_text;
 pub(super) mod chunks;
 pub(super) mod filter;
 pub(super) mod plan;
@@ -13,6 +12,7 @@ pub(super) mod prune;
 pub(super) mod segment;
 pub(super) mod selectivity;
 pub(super) mod tail;
+mod tiers;
 pub(super) mod top;
 
 /// Maximum bytes of codes and vectors scanned on the calling task: a few hundred microseconds, little more than two thread switches.

@@ -33,7 +33,7 @@ pub(in crate::read) fn prune_segments(
         scanned_rows: n_segment_rows + n_tail_rows as u64,
         segments_searched: parts.len() as u64,
         segments_pruned: n_segments - parts.len() as u64,
-        is_approximate: false,
+        ..ScanStats::default()
     };
     (parts, stats)
 }

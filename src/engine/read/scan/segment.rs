@@ -20,11 +20,19 @@ use crate::read::source::{Part, PartId};
 use crate::rows::sparse::Entry;
 use crate::segment::SegmentBatch;
 use crate::store::cache::Purpose;
-use crate::types::AttrId;
+use crate::types::{AttrId, DocId, Value};
 
 /// Rounds of a scan-first plan, and their growth factor, before it falls back to filtering first.
 const SCANS_MAX: usize = 3;
 const SCAN_GROWTH: usize = 8;
+
+/// The first rows of an order.
+struct LeadingRows {
+    /// Ascending.
+    rows: Arc<[u32]>,
+    /// The sort values of each, if the indexes have them.
+    values: Option<Vec<Vec<Value>>>,
+}
 
 /// Scans a segment for its top rows; `verdict` is the result of pruning by stats. Errors: from the reader, naming the segment.
 /// Cancel safe.
@@ -63,11 +71,12 @@ async fn scan_part(
         }
     };
     let (filter, k) = (filter.as_ref(), query.wanted());
-    let best_rows = match order.by_text() {
-        Some(score) => by_text::top_in_segment(&part, filter, order, score, k).await?,
-        None => top_rows(&part, filter, order, k).await?,
-    };
-    Ok(SegmentTop::Ordered(best_rows))
+    match order.by_text() {
+        Some(score) => by_text::top_in_segment(&part, filter, order, score, k).await,
+        None => top_rows(&part, filter, order, k)
+            .await
+            .map(SegmentTop::Ordered),
+    }
 }
 
 /// Returns the top `k` live rows that match the filter.
@@ -81,6 +90,16 @@ async fn top_rows(
         None => first_rows(part, order, k).await?,
         Some(_) => None,
     };
+    if let Some(LeadingRows {
+        rows,
+        values: Some(values),
+    }) = &leading_rows
+        && let Some(ids) = part.or_fall_back(part.reader.ids_of(rows).await)?.flatten()
+        && let Some(sorted_rows) = sort_by_values(part, order, rows, values, ids)
+    {
+        return Ok(sorted_rows);
+    }
+    let leading_rows = leading_rows.map(|leading_rows| leading_rows.rows);
     // Only the result rows are read, however large the segment.
     let purpose = match leading_rows {
         Some(_) => &Purpose::Rows,
@@ -88,6 +107,27 @@ async fn top_rows(
     };
     let rows = leading_rows.or_else(|| rows_if_sparse(&part.live_mask));
     read_ordered(part, filter, order, k, rows, purpose).await
+}
+
+/// Sorts rows without reading them; `None` if the values do not make up their keys.
+fn sort_by_values(
+    part: &Part,
+    order: &BoundOrder,
+    rows: &[u32],
+    values: &[Vec<Value>],
+    ids: Vec<DocId>,
+) -> Option<Vec<SortedRow>> {
+    let sorted_rows = rows.iter().zip(values).zip(ids).map(|((row, values), id)| {
+        Some(SortedRow {
+            key: order.key_of(values, &id)?,
+            address: PartId::Segment(part.segment_number).address(*row),
+            id,
+            group_key: Box::default(),
+        })
+    });
+    let mut sorted_rows: Vec<SortedRow> = sorted_rows.collect::<Option<_>>()?;
+    sorted_rows.sort_unstable();
+    Some(sorted_rows)
 }
 
 /// Scans growing prefixes of the sort order until enough rows match; `None` if columns do not determine the order or too few rows
@@ -104,7 +144,7 @@ async fn scan_first(
     // The cast saturates: a filter expected to match nothing starts with all rows.
     let mut count = (expected_rows as usize).clamp(k, n_rows.max(k));
     for _ in 0..SCANS_MAX {
-        let Some(rows) = first_rows(part, order, count).await? else {
+        let Some(LeadingRows { rows, .. }) = first_rows(part, order, count).await? else {
             return Ok(None);
         };
         let best_rows = read_ordered(part, Some(filter), order, k, Some(rows), &part.scan).await?;
@@ -166,17 +206,25 @@ async fn read_ordered(
     Ok(best_rows)
 }
 
-/// Returns the numbers of the top `k` live rows, ascending, if they can be determined without reading the rows.
-async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<Arc<[u32]>>> {
+/// Returns the top `k` live rows, if they can be determined without reading the rows.
+async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<LeadingRows>> {
+    let without_values = |rows| LeadingRows { rows, values: None };
     let footer = part.reader.footer().await?;
     // Rows are sorted by id, so an order that begins with the id needs no keys.
     let RowOrder::Ids = footer.row_order();
-    let by_id = |descending| Ok(Some(first_or_last_rows(&part.live_mask, k, descending)));
+    let by_id = |descending| {
+        Ok(Some(without_values(first_or_last_rows(
+            &part.live_mask,
+            k,
+            descending,
+        ))))
+    };
     if let Some(descending) = order.by_id() {
         return by_id(descending);
     }
     if let Some((attr, query)) = order.by_sparse() {
-        return first_by_posting_lists(part, &footer, (attr, query), k).await;
+        let rows = first_by_posting_lists(part, &footer, (attr, query), k).await?;
+        return Ok(rows.map(without_values));
     }
     let Some(keys) = order.by_columns(&|attr| footer.indexed(attr)) else {
         return Ok(None);
@@ -193,8 +241,11 @@ async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<
     let Some(mut rows) = part.or_fall_back(index_result)? else {
         return Ok(None);
     };
-    rows.sort_unstable();
-    Ok(Some(rows.into()))
+    rows.sort_unstable_by_key(|top| top.row);
+    Ok(Some(LeadingRows {
+        rows: rows.iter().map(|top| top.row).collect(),
+        values: rows.into_iter().map(|top| top.values).collect(),
+    }))
 }
 
 /// Returns the numbers, ascending, of the top `k` live rows by sparse dot product, if posting lists are available.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::chunks::{matching_in_chunk, split_by_cost};
 use super::filter::is_sparse;
 use super::top::SortedRow;
-use super::{INLINE_SCAN_BYTES, by_text};
+use super::{INLINE_SCAN_BYTES, by_text, tiers};
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::lsm::{Chunk, TailView};
@@ -212,7 +212,8 @@ fn scan_chunks(
                 let mask = matching_in_chunk(candidate, source, query.filter.as_ref())?;
                 let mut batch = rows::align(candidate.rows(), &source.schema)?;
                 if let Some(texts) = &source.texts {
-                    batch = texts.with_chunk_scores(chunk, &batch)?;
+                    let matches = tiers::in_chunk(source, candidate, order, &mask, query.wanted())?;
+                    batch = texts.with_chunk_scores(chunk, &batch, matches.as_ref())?;
                 }
                 top.offer_rows(chunk, &batch, &mask);
             }

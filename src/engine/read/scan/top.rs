@@ -26,6 +26,15 @@ impl SortedRow {
     }
 }
 
+/// A row of a segment that is ranked by text alone, before its id is read.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::read) struct ScoredCandidate {
+    /// The tier and the score.
+    pub(in crate::read) rank: (f64, f64),
+    pub(in crate::read) segment: usize,
+    pub(in crate::read) row: u32,
+}
+
 /// The best rows of one segment.
 #[derive(Debug)]
 pub(in crate::read) enum SegmentTop {
@@ -40,6 +49,8 @@ pub(in crate::read) enum SegmentTop {
     Candidates(Vec<CandidateRow>),
     /// Sorted.
     Ordered(Vec<SortedRow>),
+    /// In any order. Only those that can win get ids, and none leaves this server without one.
+    Scored(Vec<ScoredCandidate>),
 }
 
 impl SegmentTop {
@@ -78,6 +89,7 @@ pub(in crate::read) fn into_result(
                     candidates.map(|CandidateRow { segment, row }| (position(segment), row));
                 result.candidates.extend(candidates);
             }
+            SegmentTop::Scored(_) => {}
             SegmentTop::Ordered(rows) => {
                 for SortedRow {
                     key,

@@ -140,8 +140,7 @@ async fn find_rows_in_shares(
         };
         tops.extend(rerank(&parts, candidates, nearest).await?);
     }
-    stats.is_approximate = tops.iter().any(SegmentTop::is_by_codes);
-    let (winners, next) = search::merge(source, bound, tail_top, tops).await?;
+    let (winners, next) = search::merge(source, bound, tail_top, tops, &mut stats).await?;
     let mut source = Cow::Borrowed(source);
     if !bound.compute.is_empty() {
         // Scores and highlights need the postings of the winners.
@@ -168,7 +167,13 @@ fn rows_task(query: &Query, bound: &BoundQuery, statistics: &Arc<[Corpus]>) -> S
                 k: nearest.k,
             }))
         }
-        _ => ScanTask::Rows(Arc::new(query.clone()), Arc::clone(statistics)),
+        _ => {
+            let (query, statistics) = (Arc::new(query.clone()), Arc::clone(statistics));
+            match bound.tiers() {
+                Some(tiers) => ScanTask::Search(query, statistics, Arc::clone(&tiers.unbound)),
+                None => ScanTask::Rows(query, statistics),
+            }
+        }
     }
 }
 

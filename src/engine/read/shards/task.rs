@@ -7,12 +7,11 @@ use crate::error::Result;
 use crate::fleet::scans::{ScanResult, ScanTask};
 use crate::index::Corpus;
 use crate::lsm::TailView;
-use crate::query::order::cut;
 use crate::query::{self, BoundQuery, BoundRank};
 use crate::read::aggregate::totals::aggregate;
-use crate::read::merge::kth_in_segments;
+use crate::read::merge::{kth_in_segments, merge_segments};
 use crate::read::scan::prune::prune_segments;
-use crate::read::scan::top::{SegmentTop, SortedRow, into_result};
+use crate::read::scan::top::{SegmentTop, into_result};
 use crate::read::search::scan_segments;
 use crate::read::source::Source;
 use crate::read::text::postings::{count_terms, with_global_texts};
@@ -37,8 +36,11 @@ pub(super) async fn run(source: &Source, numbers: &[usize], task: &ScanTask) -> 
             statistics: count_terms(&without_tail(), &query::bind(query, &source.schema)?).await?,
             ..ScanResult::default()
         },
-        ScanTask::Rows(query, statistics) => {
-            let query = query::bind(query, &source.schema)?;
+        ScanTask::Rows(query, statistics) | ScanTask::Search(query, statistics, _) => {
+            let mut query = query::bind(query, &source.schema)?;
+            if let ScanTask::Search(_, _, tiers) = task {
+                query = query.with_tiers(tiers, &source.schema)?;
+            }
             let tops = best_rows(without_tail(), &query, statistics).await?;
             let max_distance = kth_in_segments(query.wanted(), &tops);
             into_result(tops, numbers, max_distance)
@@ -66,17 +68,6 @@ async fn best_rows(
     let BoundRank::Order(order) = &query.rank else {
         return Ok(tops);
     };
-    let mut rows = Vec::new();
-    for top in tops {
-        if let SegmentTop::Ordered(segment_rows) = top {
-            rows.extend(segment_rows);
-        }
-    }
-    cut(
-        &mut rows,
-        query.wanted(),
-        order.per.as_ref(),
-        SortedRow::group_key,
-    );
+    let rows = merge_segments(&source, query, order, tops).await?;
     Ok(vec![SegmentTop::Ordered(rows)])
 }

@@ -9,17 +9,24 @@ use arrow_array::RecordBatch;
 use super::address::{PartId, RowAddress};
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
-use crate::index::{Corpus, Postings, Scorer};
+use crate::index::{Corpus, Occurrences, Postings, Scorer};
 use crate::query::compute::BoundCompute;
 use crate::query::reply::ComputedValue;
 use crate::query::score::{BoundScore, TextClause};
+use crate::query::tiers::FullMatches;
 use crate::rows;
 use crate::text::{self, HighlightTerms};
 use crate::types::{AttrId, Value};
 
 /// The scoring state of all text clauses of a query.
 #[derive(Debug)]
-pub(in crate::read) struct Texts(pub(in crate::read) Vec<Clause>);
+pub(in crate::read) struct Texts {
+    pub(in crate::read) clauses: Vec<Clause>,
+    /// By the number of the segment, the terms of each field of the query's tiers.
+    pub(in crate::read) words: BTreeMap<usize, Arc<[Occurrences]>>,
+    /// The highest k-th score of any part so far, as `f64` bits. Rows that score less cannot be in the result, unless they have a tier.
+    pub(in crate::read) floor: AtomicU64,
+}
 
 /// A text clause: its posting lists in each part, and its scorer.
 #[derive(Debug)]
@@ -32,19 +39,33 @@ pub(in crate::read) struct Clause {
     pub(in crate::read) chunks: Vec<Postings>,
     /// By the number of the segment.
     pub(in crate::read) segments: BTreeMap<usize, Postings>,
-    /// The highest k-th score of any part so far, as `f64` bits. Rows that score less cannot be in the result.
-    pub(in crate::read) floor: AtomicU64,
 }
 
 /// Row scores, per score column.
 pub(in crate::read) type ScoreColumns = Vec<(AttrId, Vec<f64>)>;
 
 impl Texts {
+    /// The highest k-th score of any part so far.
+    pub(in crate::read) fn floor(&self) -> f64 {
+        f64::from_bits(self.floor.load(Ordering::Relaxed))
+    }
+
+    /// Records that at least k rows reach `score`.
+    pub(in crate::read) fn raise_floor(&self, score: f64) {
+        // Scores are positive, so their bits sort in numeric order.
+        self.floor.fetch_max(score.to_bits(), Ordering::Relaxed);
+    }
+
+    pub(in crate::read) fn words(&self, segment: usize) -> Result<&Arc<[Occurrences]>> {
+        let words = self.words.get(&segment);
+        words.ok_or_else(|| Error::internal(format!("segment {segment} has no words loaded")))
+    }
+
     pub(in crate::read) fn clauses(
         &self,
         columns: &BTreeSet<AttrId>,
     ) -> impl Iterator<Item = &Clause> {
-        self.0
+        self.clauses
             .iter()
             .filter(|clause| columns.contains(&clause.column))
     }
@@ -52,13 +73,13 @@ impl Texts {
     /// Returns the clause if `score` consists of a single text clause.
     pub(in crate::read) fn only_clause(&self, score: &BoundScore) -> Option<&Clause> {
         let column = score.text_alone()?;
-        self.0.iter().find(|clause| clause.column == column)
+        self.clauses.iter().find(|clause| clause.column == column)
     }
 
     /// Scores the given rows of a part by every clause, preserving their order.
-    fn score_rows(&self, part: PartId, rows: &[u32]) -> Result<ScoreColumns> {
-        let mut columns = Vec::with_capacity(self.0.len());
-        for clause in &self.0 {
+    pub(in crate::read) fn score_rows(&self, part: PartId, rows: &[u32]) -> Result<ScoreColumns> {
+        let mut columns = Vec::with_capacity(self.clauses.len());
+        for clause in &self.clauses {
             let postings = clause.postings(part)?;
             let mut mask = RowMask::none(postings.n_rows());
             rows.iter().for_each(|row| mask.set(*row as usize, true));
@@ -79,7 +100,7 @@ impl Texts {
     pub(in crate::read) fn matched_terms(&self, address: RowAddress) -> Result<Vec<Box<str>>> {
         let mut terms = BTreeSet::new();
         let (part, row) = address.part();
-        for clause in &self.0 {
+        for clause in &self.clauses {
             let postings = clause.postings(part)?;
             for (token_index, token) in clause.text.tokens.iter().enumerate() {
                 if postings.has(token_index, row)? {
@@ -106,7 +127,7 @@ impl Texts {
         else {
             return vec![None; batch.num_rows()];
         };
-        let clauses = self.0.iter().flat_map(|clause| {
+        let clauses = self.clauses.iter().flat_map(|clause| {
             let own_phrases = phrases
                 .iter()
                 .filter(|(column, _)| *column == clause.column);
@@ -151,14 +172,17 @@ impl Texts {
         (0..batch.num_rows()).map(fragments).collect()
     }
 
-    /// Appends score columns to the rows of a chunk.
+    /// Appends score columns to the rows of a chunk, and the tiers of its `matches`.
     pub(in crate::read) fn with_chunk_scores(
         &self,
         chunk: usize,
         batch: &RecordBatch,
+        matches: Option<&FullMatches>,
     ) -> Result<RecordBatch> {
         let rows: Vec<u32> = (0..batch.num_rows() as u32).collect();
-        rows::with_numbers(batch, self.score_rows(PartId::Tail(chunk), &rows)?)
+        let mut columns = self.score_rows(PartId::Tail(chunk), &rows)?;
+        columns.extend(matches.map(|matches| matches.column(&rows)));
+        rows::with_numbers(batch, columns)
     }
 
     /// Appends score columns to a batch. All rows must belong to the same part.
@@ -176,17 +200,6 @@ impl Texts {
 }
 
 impl Clause {
-    /// The highest k-th score of any part so far.
-    pub(in crate::read) fn floor(&self) -> f64 {
-        f64::from_bits(self.floor.load(Ordering::Relaxed))
-    }
-
-    /// Records that at least k rows reach `score`.
-    pub(in crate::read) fn raise_floor(&self, score: f64) {
-        // Scores are positive, so their bits sort in numeric order.
-        self.floor.fetch_max(score.to_bits(), Ordering::Relaxed);
-    }
-
     pub(in crate::read) fn postings(&self, part: PartId) -> Result<&Postings> {
         let postings = match part {
             PartId::Tail(chunk) => self.chunks.get(chunk),

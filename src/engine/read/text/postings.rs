@@ -11,12 +11,13 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::boxed;
 use crate::error::{Error, Result};
-use crate::index::{Corpus, Postings, Scorer};
-use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::index::{Corpus, Occurrences, Postings, Scorer, TextDetail};
+use crate::namespace::{ChunkText, SEGMENT_CONCURRENCY, with_segment_context};
 use crate::query::BoundQuery;
 use crate::query::score::TextClause;
-use crate::read::scan::chunk_text::ChunkText;
+use crate::query::tiers::{BoundTiers, TierField};
 use crate::read::scan::chunks::{live_in_chunk, split_among_threads};
+use crate::read::scan::prune::prune_segments;
 use crate::read::source::{Clause, Part, Source, Texts};
 use crate::segment::TextQuery;
 
@@ -25,7 +26,7 @@ pub(in crate::read) async fn with_texts(source: &Source, query: &BoundQuery) -> 
     let texts = if query.texts.is_empty() {
         None
     } else {
-        Some(Arc::new(load_texts(source, &query.texts).await?))
+        Some(Arc::new(load_ranking(source, query).await?))
     };
     Ok(Source {
         texts,
@@ -49,8 +50,8 @@ pub(in crate::read) async fn with_global_texts(
     if statistics.is_empty() {
         return Ok(source);
     }
-    let mut texts = load_texts(&source, &query.texts).await?;
-    for (clause, corpus) in texts.0.iter_mut().zip(statistics) {
+    let mut texts = load_ranking(&source, query).await?;
+    for (clause, corpus) in texts.clauses.iter_mut().zip(statistics) {
         clause.scorer = Scorer::new(&clause.text.settings, &clause.text.times, corpus);
         clause.corpus = corpus.clone();
     }
@@ -65,26 +66,90 @@ pub(in crate::read) async fn count_terms(
     source: &Source,
     query: &BoundQuery,
 ) -> Result<Vec<Corpus>> {
-    Ok(load_texts(source, &query.texts)
+    Ok(load_clauses(source, &query.texts)
         .await?
-        .0
         .into_iter()
         .map(|clause| clause.corpus)
         .collect())
 }
 
 #[boxed]
-async fn load_texts(source: &Source, clauses: &[Arc<TextClause>]) -> Result<Texts> {
+async fn load_ranking(source: &Source, query: &BoundQuery) -> Result<Texts> {
+    let (clauses, words) = future::try_join(
+        load_clauses(source, &query.texts),
+        load_words(source, query),
+    )
+    .await?;
+    Ok(Texts {
+        clauses,
+        words,
+        floor: AtomicU64::new(0),
+    })
+}
+
+/// Loads the words of a query's tiers from the segments that it scans.
+async fn load_words(
+    source: &Source,
+    query: &BoundQuery,
+) -> Result<BTreeMap<usize, Arc<[Occurrences]>>> {
+    let Some(tiers) = query.tiers() else {
+        return Ok(BTreeMap::new());
+    };
+    let (parts, _) = prune_segments(source, query.filter.as_ref());
+    let loads: Vec<_> = parts
+        .into_iter()
+        .map(|(part, _)| segment_words(part, Arc::clone(tiers)))
+        .collect();
+    stream::iter(loads)
+        .buffered(SEGMENT_CONCURRENCY)
+        .try_collect()
+        .await
+}
+
+#[boxed]
+async fn segment_words(part: Part, tiers: Arc<BoundTiers>) -> Result<(usize, Arc<[Occurrences]>)> {
+    let loads: Vec<_> = tiers
+        .fields
+        .iter()
+        .map(|field| read_occurrences(&part, field, tiers.detail()))
+        .collect();
+    let fields = future::try_join_all(loads).await;
+    let fields = fields.map_err(|error| with_segment_context(error, part.reader.segment()))?;
+    Ok((part.segment_number, fields.into()))
+}
+
+async fn read_occurrences(
+    part: &Part,
+    field: &TierField,
+    detail: TextDetail,
+) -> Result<Occurrences> {
+    let reader = &part.reader;
+    if reader.segment().serves_text(field.attr, &field.analysis)
+        && let Some(occurrences) = part.or_fall_back(
+            reader
+                .occurrences(field.attr, &field.terms, detail, false)
+                .await,
+        )?
+    {
+        return Ok(occurrences);
+    }
+    Box::pin(reader.text_of_documents(field.attr, field.analysis))
+        .await?
+        .occurrences(&field.terms, detail)
+}
+
+#[boxed]
+async fn load_clauses(source: &Source, clauses: &[Arc<TextClause>]) -> Result<Vec<Clause>> {
     // Borrowing futures would not be `Send`.
     let loads: Vec<_> = clauses
         .iter()
         .map(|clause| load_clause(source.clone(), Arc::clone(clause)))
         .collect();
-    Ok(Texts(future::try_join_all(loads).await?))
+    future::try_join_all(loads).await
 }
 
 /// Loads the posting lists of a clause from all parts. Errors: from the readers, naming the segment. Cancel safe.
-pub(super) async fn load_clause(source: Source, text: Arc<TextClause>) -> Result<Clause> {
+async fn load_clause(source: Source, text: Arc<TextClause>) -> Result<Clause> {
     let parts = source.parts().into_iter();
     let segments: Vec<_> = parts
         .map(|part| segment_postings(part, Arc::clone(&text)))
@@ -111,34 +176,9 @@ pub(super) async fn load_clause(source: Source, text: Arc<TextClause>) -> Result
             corpus,
             chunks,
             segments,
-            floor: AtomicU64::new(0),
         })
     };
     source.compute.run_sized(n_bytes, gather).await?
-}
-
-/// Whether a visible row matches the clause. Errors: `Corrupted`.
-pub(super) fn has_match(clause: &Clause, source: &Source) -> Result<bool> {
-    let tail_masks = source
-        .tail
-        .chunks
-        .iter()
-        .map(|chunk| Arc::new(live_in_chunk(chunk, source)));
-    let segments = clause
-        .segments
-        .iter()
-        .map(|(number, postings)| (postings, Arc::clone(&source.live_masks[*number])));
-    let parts = segments.chain(clause.chunks.iter().zip(tail_masks));
-    for (postings, live_mask) in parts.filter(|(postings, _)| postings.has_text()) {
-        if postings
-            .matching(false)?
-            .iter()
-            .any(|row| live_mask.contains(row))
-        {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 async fn segment_postings(part: Part, clause: Arc<TextClause>) -> Result<(usize, Postings)> {
@@ -149,7 +189,7 @@ async fn segment_postings(part: Part, clause: Arc<TextClause>) -> Result<(usize,
     ))
 }
 
-async fn read_postings(part: &Part, clause: &TextClause) -> Result<Postings> {
+pub(super) async fn read_postings(part: &Part, clause: &TextClause) -> Result<Postings> {
     let query = TextQuery {
         attr: clause.attr,
         analysis: &clause.settings.analysis,

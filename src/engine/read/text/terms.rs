@@ -1,20 +1,26 @@
 //! Looks up the terms of a text attribute, in the tail and all segments.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::postings::{has_match, load_clause};
+use super::postings::read_postings;
+use crate::boxed;
 use crate::error::{Error, Result};
-use crate::index::Corpus;
-use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::index::{Corpus, Term, TextDetail};
+use crate::namespace::{ChunkText, SEGMENT_CONCURRENCY, with_segment_context};
 use crate::query::score::TextClause;
-use crate::read::scan::chunk_text::ChunkText;
-use crate::read::source::{Clause, Part, Source};
+use crate::read::scan::chunks::live_in_chunk;
+use crate::read::source::{Part, Source};
 use crate::segment::TermTest;
+use crate::store::StoreKind;
 use crate::text::QueryTokens;
 use crate::types::{AttrId, FullText};
+
+/// The document frequencies of some tokens, by attribute.
+pub(in crate::read) type Frequencies = BTreeMap<String, BTreeMap<Box<str>, u64>>;
 
 /// The terms of one attribute. Every call is cancel safe, and fails with the errors of the readers, naming the segment.
 #[derive(Clone, Copy)]
@@ -22,6 +28,8 @@ pub(super) struct Vocabulary<'a> {
     source: &'a Source,
     attr: AttrId,
     settings: FullText,
+    detail: TextDetail,
+    counts_hidden_rows: bool,
 }
 
 impl<'a> Vocabulary<'a> {
@@ -37,13 +45,31 @@ impl<'a> Vocabulary<'a> {
             source,
             attr,
             settings,
+            detail: TextDetail::Frequencies,
+            counts_hidden_rows: false,
         })
+    }
+
+    /// Returns a copy whose counts also fetch what a search needs to find the positions of those terms.
+    pub(super) fn before_search(self) -> Self {
+        Self {
+            detail: TextDetail::Positions,
+            ..self
+        }
+    }
+
+    /// Returns a copy whose counts are upper bounds, which take no posting lists.
+    pub(super) fn with_hidden_rows(self) -> Self {
+        Self {
+            counts_hidden_rows: true,
+            ..self
+        }
     }
 
     /// Counts the visible documents that contain each of the ascending, distinct `tokens`.
     pub(super) async fn frequencies(&self, tokens: Vec<Box<str>>) -> Result<Corpus> {
         let n_tokens = tokens.len();
-        let mut corpus = self.load(QueryTokens::of(tokens)).await?.corpus;
+        let mut corpus = self.count(QueryTokens::of(tokens)).await?;
         corpus.having.resize(n_tokens, 0);
         Ok(corpus)
     }
@@ -54,14 +80,81 @@ impl<'a> Vocabulary<'a> {
             tokens: Vec::new(),
             prefix: Some((0, prefix.into())),
         };
-        let (clause, source) = (self.load(tokens).await?, self.source.clone());
-        let job = move || has_match(&clause, &source);
-        self.source.compute.run(job).await?
+        Ok(self
+            .count(tokens)
+            .await?
+            .having
+            .iter()
+            .any(|count| *count > 0))
     }
 
-    async fn load(&self, tokens: QueryTokens) -> Result<Clause> {
-        let clause = TextClause::new(self.attr, self.settings, tokens, 0);
-        Box::pin(load_clause(self.source.clone(), Arc::new(clause))).await
+    /// Counts tokens, and then a prefix, for which only 0 is exact. A part that hides no row needs only its dictionary.
+    #[boxed]
+    async fn count(&self, tokens: QueryTokens) -> Result<Corpus> {
+        let clause = Arc::new(TextClause::new(self.attr, self.settings, tokens, 0));
+        let terms: Arc<[Term]> = Term::all(&clause.tokens, clause.prefix.as_deref()).into();
+        let mut counts = Vec::new();
+        for part in self.source.parts() {
+            counts.push(self.count_in_segment(part, &clause, &terms));
+        }
+        let in_segments = stream::iter(counts)
+            .buffered(SEGMENT_CONCURRENCY)
+            .try_collect::<Vec<Corpus>>();
+        let (source, tail_clause, tail_terms) =
+            (self.source.clone(), Arc::clone(&clause), Arc::clone(&terms));
+        let count_in_tail = move || count_in_tail(&source, &tail_clause, &tail_terms);
+        let in_tail = self
+            .source
+            .compute
+            .run_sized(self.source.tail.memory_bytes, count_in_tail);
+        let (in_segments, in_tail) = future::try_join(in_segments, in_tail).await?;
+        let mut corpus = in_tail?;
+        in_segments.iter().for_each(|other| corpus.add(other));
+        Ok(corpus)
+    }
+
+    async fn count_in_segment(
+        &self,
+        part: Part,
+        clause: &TextClause,
+        terms: &[Term],
+    ) -> Result<Corpus> {
+        let (reader, live_mask) = (&part.reader, Arc::clone(&part.live_mask));
+        let count = async {
+            let has_index = reader
+                .segment()
+                .serves_text(self.attr, &self.settings.analysis);
+            if has_index
+                && (self.counts_hidden_rows || live_mask.count() == live_mask.len())
+                && let Some(corpus) =
+                    part.or_fall_back(reader.count_terms(self.attr, terms, self.detail).await)?
+            {
+                return Ok(corpus);
+            }
+            let fetch_positions = async {
+                if has_index
+                    && self.detail == TextDetail::Positions
+                    && reader.bucket().kind() == StoreKind::Http
+                {
+                    // The search meets any error again.
+                    drop(
+                        reader
+                            .occurrences(self.attr, terms, self.detail, false)
+                            .await,
+                    );
+                }
+            };
+            let (postings, ()) =
+                future::join(Box::pin(read_postings(&part, clause)), fetch_positions).await;
+            let postings = postings?;
+            let n_bytes = postings.bytes_to_count(&live_mask);
+            part.compute
+                .run_sized(n_bytes, move || postings.count_with_prefix(&live_mask))
+                .await?
+        };
+        count
+            .await
+            .map_err(|error| with_segment_context(error, reader.segment()))
     }
 
     /// The number of terms in the dictionaries of all segments.
@@ -156,6 +249,21 @@ impl<'a> Vocabulary<'a> {
         let terms = terms.await;
         terms.map_err(|error| with_segment_context(error, reader.segment()))
     }
+}
+
+fn count_in_tail(source: &Source, clause: &TextClause, terms: &[Term]) -> Result<Corpus> {
+    let mut corpus = Corpus::default();
+    for chunk in source.tail.chunks.iter() {
+        let index = &ChunkText::of(chunk, clause.attr, clause.settings.analysis)?.index;
+        let live_mask = live_in_chunk(chunk, source);
+        corpus.add(&match live_mask.count() == live_mask.len() {
+            true => index.count(terms)?,
+            false => index
+                .postings(&clause.tokens, clause.prefix.as_deref())?
+                .count_with_prefix(&live_mask)?,
+        });
+    }
+    Ok(corpus)
 }
 
 fn or_all(prefixes: Option<Arc<[String]>>) -> Arc<[String]> {

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::{try_join, try_join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::terms::Vocabulary;
+use super::terms::{Frequencies, Vocabulary};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::query::search::typos::{Candidate, Correction, Term, Word};
@@ -18,7 +19,7 @@ const LOOKUP_CONCURRENCY: usize = 4;
 /// Corrects the words whose document frequency is 0. Errors: from the readers, naming the segment. Cancel safe.
 pub(in crate::read) async fn correct(
     source: &Source,
-    words: &[(&Word, u64)],
+    words: &[(Word, u64)],
 ) -> Result<Vec<Correction>> {
     let absent_words = words
         .iter()
@@ -37,7 +38,7 @@ pub(in crate::read) async fn correct(
 /// Corrects the rarest word that documents do contain, if a near term is far more frequent. Errors and cancel safety: as [`correct`].
 pub(in crate::read) async fn correct_rarest(
     source: &Source,
-    words: &[(&Word, u64)],
+    words: &[(Word, u64)],
 ) -> Result<Option<Correction>> {
     let present_words = words.iter().filter(|(_, frequency)| *frequency > 0);
     let Some((word, frequency)) = present_words.min_by_key(|(_, frequency)| *frequency) else {
@@ -46,11 +47,21 @@ pub(in crate::read) async fn correct_rarest(
     correct_word(source, word, *frequency).await
 }
 
-/// The document frequency of each word, summed over its attributes.
+/// Returns each word with its document frequency, summed over its attributes. Looks up those that are not `known`.
 #[boxed]
-pub(in crate::read) async fn frequencies(source: &Source, words: &[Word]) -> Result<Vec<u64>> {
+pub(in crate::read) async fn with_frequencies(
+    source: &Source,
+    words: Vec<Word>,
+    mut known: Frequencies,
+) -> Result<Vec<(Word, u64)>> {
+    let frequency =
+        |known: &Frequencies, term: &Term| known.get(&term.attribute)?.get(&term.token).copied();
     let mut by_attribute: BTreeMap<&str, BTreeSet<Box<str>>> = BTreeMap::new();
-    for term in words.iter().flat_map(|word| &word.terms) {
+    for term in words
+        .iter()
+        .flat_map(|word| &word.terms)
+        .filter(|term| frequency(&known, term).is_none())
+    {
         by_attribute
             .entry(&term.attribute)
             .or_default()
@@ -64,17 +75,21 @@ pub(in crate::read) async fn frequencies(source: &Source, words: &[Word]) -> Res
                 .frequencies(tokens.iter().cloned().collect())
                 .await?
                 .having;
-            let by_token: BTreeMap<_, _> = tokens.into_iter().zip(counts).collect();
-            Ok::<_, Error>((attribute, by_token))
+            Ok::<_, Error>((attribute.to_owned(), tokens.into_iter().zip(counts)))
         });
-    let counts: BTreeMap<&str, _> = stream::iter(lookups.collect::<Vec<_>>())
-        .buffered(LOOKUP_CONCURRENCY)
-        .try_collect()
-        .await?;
-    let count = |term: &Term| counts[&*term.attribute][&term.token];
+    let mut lookups = stream::iter(lookups.collect::<Vec<_>>()).buffered(LOOKUP_CONCURRENCY);
+    while let Some((attribute, counts)) = lookups.try_next().await? {
+        known.entry(attribute).or_default().extend(counts);
+    }
+    let total = |word: &Word| {
+        word.terms
+            .iter()
+            .filter_map(|term| frequency(&known, term))
+            .sum()
+    };
     Ok(words
         .iter()
-        .map(|word| word.terms.iter().map(count).sum())
+        .map(|word| (word.clone(), total(word)))
         .collect())
 }
 
@@ -89,41 +104,91 @@ async fn correct_word(source: &Source, word: &Word, frequency: u64) -> Result<Op
             return Ok(None);
         }
     }
+    let own_word = word.clone();
+    let analyze = move || {
+        let mut by_analysis = BTreeMap::new();
+        for term in &own_word.terms {
+            by_analysis
+                .entry(term.analysis)
+                .or_insert_with(|| own_word.neighbours(term));
+        }
+        by_analysis
+    };
+    let neighbours = source.compute.run(analyze).await?;
     let lookups: Vec<_> = word
         .terms
         .iter()
-        .map(|term| candidates(source, word, term))
+        .map(|term| candidates(source, word, term, &neighbours[&term.analysis]))
         .collect();
-    let replacements = stream::iter(lookups)
+    let mut replacements = stream::iter(lookups)
         .buffered(LOOKUP_CONCURRENCY)
         .try_concat()
         .await?;
+    if !Word::may_correct(frequency, &replacements) {
+        return Ok(None);
+    }
+    let mut recounts = Vec::new();
+    for same_attribute in replacements.chunk_by_mut(|a, b| a.0 == b.0 && a.1.token < b.1.token) {
+        recounts.push(count_visible(source, same_attribute));
+    }
+    try_join_all(recounts).await?;
     Ok(word.clone().correct_rare(frequency, replacements))
 }
 
-/// The candidates for a word in one attribute, each with that attribute and its document frequency.
+/// The stored candidates for a word in one attribute, each with that attribute and an upper bound on its document frequency.
 async fn candidates(
     source: &Source,
     word: &Word,
     term: &Term,
+    neighbours: &[Candidate],
 ) -> Result<Vec<(String, Candidate, u64)>> {
-    let vocabulary = Vocabulary::new(source, &term.attribute)?;
-    let similar_terms = vocabulary
-        .terms(vec![term.initial()], word.is_near(term))
-        .await?;
-    let (own_word, own_term) = (word.clone(), term.clone());
-    let candidates = source
-        .compute
-        .run(move || own_word.candidates(&own_term, similar_terms))
-        .await?;
-    let tokens = candidates
+    let vocabulary = Vocabulary::new(source, &term.attribute)?.with_hidden_rows();
+    let is_scanned = word.is_scanned(term);
+    let unscanned = neighbours
         .iter()
-        .map(|candidate| candidate.token.clone())
-        .collect();
-    let counts = vocabulary.frequencies(tokens).await?.having;
-    Ok(candidates
+        .map(|other| &other.token)
+        .filter(|token| !is_scanned(token));
+    let unscanned: BTreeSet<&Box<str>> = unscanned.collect();
+    let (similar_terms, counts) = try_join(
+        vocabulary.terms(vec![term.initial()], word.is_near(term)),
+        vocabulary.frequencies(unscanned.iter().copied().cloned().collect()),
+    )
+    .await?;
+    let stored_others = unscanned
         .into_iter()
-        .zip(counts)
+        .zip(counts.having)
+        .filter(|(_, count)| *count > 0);
+    let stored: BTreeSet<&Box<str>> = stored_others
+        .map(|(token, _)| token)
+        .chain(&similar_terms)
+        .collect();
+    let neighbours = neighbours
+        .iter()
+        .filter(|other| stored.contains(&other.token))
+        .cloned()
+        .collect();
+    let candidates = word.candidates(term, neighbours, similar_terms);
+    if candidates.is_empty() {
+        return Ok(Vec::new());
+    }
+    let tokens = candidates.iter().map(|candidate| candidate.token.clone());
+    let counts = vocabulary.frequencies(tokens.collect()).await?.having;
+    let counted = candidates.into_iter().zip(counts);
+    Ok(counted
         .map(|(candidate, count)| (term.attribute.clone(), candidate, count))
         .collect())
+}
+
+/// Replaces the bounds on the frequencies of the candidates of one attribute.
+async fn count_visible(source: &Source, candidates: &mut [(String, Candidate, u64)]) -> Result<()> {
+    let vocabulary = Vocabulary::new(source, &candidates[0].0)?.before_search();
+    let tokens = candidates
+        .iter()
+        .map(|(_, candidate, _)| candidate.token.clone());
+    let counts = vocabulary.frequencies(tokens.collect()).await?.having;
+    candidates
+        .iter_mut()
+        .zip(counts)
+        .for_each(|((_, _, bound), count)| *bound = count);
+    Ok(())
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use futures::future::{FutureExt, OptionFuture, try_join, try_join_all};
 
-use super::terms::Vocabulary;
+use super::terms::{Frequencies, Vocabulary};
 use crate::error::Result;
-use crate::query::search::tiers::WORDS_MAX;
 use crate::query::search::variants::{TypedWord, Variant, may_write_any, variant_weight};
+use crate::query::tiers::WORDS_MAX;
 use crate::read::source::Source;
 use crate::text::QueryTokens;
 
@@ -22,8 +22,8 @@ const PREFIXES_MAX: usize = 8;
 /// The outcome of looking up the words of a search.
 pub(in crate::read) struct FoundWords {
     pub(in crate::read) variants: Vec<Variant>,
-    /// The words that no visible document has as typed in their attribute.
-    pub(in crate::read) absent_words: Vec<TypedWord>,
+    /// Those of the words as typed.
+    pub(in crate::read) frequencies: Frequencies,
 }
 
 /// Finds the variants of the words. In a long search only unknown words get any: the others would slow it down, and seldom change
@@ -50,28 +50,39 @@ pub(in crate::read) async fn find(source: &Source, words: &[TypedWord]) -> Resul
         variants.push(lookup.variants(&known_words));
     }
     let variants = try_join_all(variants).await?.concat();
-    let absent_words = lookups.into_iter().flat_map(|mut lookup| {
-        (lookup.words).retain(|word| !lookup.known_words.contains(&word.text));
-        lookup.words
-    });
+    let frequencies = lookups
+        .into_iter()
+        .map(|lookup| (lookup.attribute.to_owned(), lookup.counts.by_term));
     Ok(FoundWords {
         variants,
-        absent_words: absent_words.collect(),
+        frequencies: frequencies.collect(),
     })
 }
 
 /// The words of a search in one attribute.
 struct Lookup<'a> {
+    attribute: &'a str,
     vocabulary: Vocabulary<'a>,
     words: Vec<TypedWord>,
     /// The texts of those that a visible document has as typed.
     known_words: Vec<String>,
     counts: Counts,
-    /// The terms that may write any of the words, if all of them get variants.
-    stored_terms: Option<Vec<Box<str>>>,
+    /// The candidates of a short search, if all its words are known.
+    likely_candidates: Option<Candidates>,
+}
+
+/// The possible variants of some words.
+#[derive(Clone)]
+struct Candidates {
+    /// The terms that may write any of the words.
+    stored_terms: Vec<Box<str>>,
+    /// Each with the number of its word.
+    variants: Vec<(usize, QueryTokens)>,
+    counts: Counts,
 }
 
 /// Document frequencies.
+#[derive(Clone, Default)]
 struct Counts {
     by_term: BTreeMap<Box<str>, u64>,
     n_texts: u64,
@@ -97,15 +108,65 @@ impl Counts {
     }
 }
 
+impl Candidates {
+    /// Lists and counts the candidates of those `words` that get variants.
+    async fn load(
+        vocabulary: &Vocabulary<'_>,
+        words: &[TypedWord],
+        stored_terms: Vec<Box<str>>,
+        is_known: impl Fn(&TypedWord) -> bool,
+    ) -> Result<Self> {
+        let (mut variants, is_short) = (Vec::new(), words.len() <= WORDS_MAX);
+        for (number, word) in words
+            .iter()
+            .enumerate()
+            .filter(|(_, word)| is_short || !is_known(word))
+        {
+            let mut n_prefixes = 0;
+            // The halves of a word score even where they lie apart, and in a long search no tier makes up for that.
+            let splits = is_short.then(|| word.splits(!is_known(word)));
+            for terms in [word.candidates(&stored_terms), splits.unwrap_or_default()].concat() {
+                n_prefixes += usize::from(terms.tokens.is_empty());
+                if !terms.tokens.is_empty() || n_prefixes <= PREFIXES_MAX {
+                    variants.push((number, terms));
+                }
+            }
+        }
+        let counts = match variants.is_empty() {
+            true => Counts::default(),
+            false => {
+                Counts::load(
+                    vocabulary,
+                    variants.iter().map(|(_, terms)| terms).collect(),
+                )
+                .await?
+            }
+        };
+        Ok(Self {
+            stored_terms,
+            variants,
+            counts,
+        })
+    }
+}
+
 impl<'a> Lookup<'a> {
     async fn start(source: &'a Source, attribute: &'a str, words: Vec<TypedWord>) -> Result<Self> {
+        let is_short = words.len() <= WORDS_MAX;
         let vocabulary = Vocabulary::new(source, attribute)?;
+        let vocabulary = if is_short {
+            vocabulary.before_search()
+        } else {
+            vocabulary
+        };
         let counts = Counts::load(&vocabulary, words.iter().map(|word| &word.terms).collect());
-        // Beside the counts, so that a first query waits for the dictionary once.
-        let all_terms =
-            (words.len() <= WORDS_MAX).then(|| stored_terms(&vocabulary, words.as_slice().into()));
-        let all_terms = OptionFuture::from(all_terms).map(Option::transpose);
-        let (counts, stored_terms) = try_join(counts, all_terms).await?;
+        // Beside the counts, so that a first query takes few round trips.
+        let likely_candidates = is_short.then_some(async {
+            let terms = stored_terms(&vocabulary, words.as_slice().into()).await?;
+            Candidates::load(&vocabulary, &words, terms, |_| true).await
+        });
+        let likely_candidates = OptionFuture::from(likely_candidates).map(Option::transpose);
+        let (counts, likely_candidates) = try_join(counts, likely_candidates).await?;
         let mut known_words = Vec::new();
         for word in &words {
             let is_known = match (counts.of(&word.terms), &word.terms.prefix) {
@@ -116,45 +177,43 @@ impl<'a> Lookup<'a> {
             known_words.extend(is_known.then(|| word.text.clone()));
         }
         Ok(Self {
+            attribute,
             vocabulary,
             words,
             known_words,
             counts,
-            stored_terms,
+            likely_candidates,
         })
     }
 
     /// `known_words` occur in any attribute.
     async fn variants(&self, known_words: &BTreeSet<&str>) -> Result<Vec<Variant>> {
         let is_known = |word: &TypedWord| known_words.contains(word.text.as_str());
-        let (mut words, is_short) = (self.words.clone(), self.words.len() <= WORDS_MAX);
-        words.retain(|word| is_short || !is_known(word));
-        if words.is_empty() {
-            return Ok(Vec::new());
-        }
-        let words: Arc<[TypedWord]> = words.into();
-        let stored_terms = match &self.stored_terms {
-            Some(terms) => Cow::Borrowed(terms),
-            None => Cow::Owned(stored_terms(&self.vocabulary, Arc::clone(&words)).await?),
-        };
-        let mut candidates = Vec::new();
-        for word in words.iter() {
-            let mut n_prefixes = 0;
-            // The halves of a word score even where they lie apart, and in a long search no tier makes up for that.
-            let splits = is_short.then(|| word.splits(!is_known(word)));
-            for terms in [word.candidates(&stored_terms), splits.unwrap_or_default()].concat() {
-                n_prefixes += usize::from(terms.tokens.is_empty());
-                if !terms.tokens.is_empty() || n_prefixes <= PREFIXES_MAX {
-                    candidates.push((word, terms));
-                }
+        let unknown_words: Arc<[TypedWord]> = self
+            .words
+            .iter()
+            .filter(|word| !is_known(word))
+            .cloned()
+            .collect();
+        let found = match (&self.likely_candidates, unknown_words.is_empty()) {
+            (Some(likely), true) => Cow::Borrowed(likely),
+            (None, true) => return Ok(Vec::new()),
+            (likely, false) => {
+                let terms = match likely {
+                    Some(likely) => likely.stored_terms.clone(),
+                    None => stored_terms(&self.vocabulary, unknown_words).await?,
+                };
+                Cow::Owned(Candidates::load(&self.vocabulary, &self.words, terms, is_known).await?)
             }
-        }
-        if candidates.is_empty() {
-            return Ok(Vec::new());
-        }
-        let queries = candidates.iter().map(|(_, terms)| terms).collect();
-        let counts = Counts::load(&self.vocabulary, queries).await?;
-        candidates.retain(|(_, terms)| counts.of(terms) != Some(0));
+        };
+        let counts = &found.counts;
+        let candidates = found
+            .variants
+            .iter()
+            .filter(|(_, terms)| counts.of(terms) != Some(0));
+        let candidates: Vec<_> = candidates
+            .map(|(number, terms)| (&self.words[*number], terms.clone()))
+            .collect();
         let mut checks = Vec::new();
         for (_, terms) in &candidates {
             checks.push(self.has_completion(terms));
@@ -169,7 +228,7 @@ impl<'a> Lookup<'a> {
             let n_with_variant = counts.of(&terms).unwrap_or(n_with_word);
             Variant {
                 weight: match is_known(word) {
-                    true => variant_weight(n_with_variant, n_with_word, counts.n_texts),
+                    true => variant_weight(n_with_variant, n_with_word, self.counts.n_texts),
                     false => 1.0,
                 },
                 word: word.clone(),

@@ -13,7 +13,7 @@ use super::condition::Column;
 use super::leaf::{
     Literal, bound, equality_attribute, format_range, is_unqualified, leaf_field, plain_word,
 };
-use super::tiers::{PlainWord, Tiers};
+use super::tiers::{PlainWord, tiers};
 use super::typos::{Correction, Word};
 use super::variants::{Compound, TypedWord};
 use super::{Interpretation, SearchBox, SearchField, StoredSpellings, Translation, syntax};
@@ -125,13 +125,15 @@ pub(super) fn resolve(
             .collect(),
         warnings,
     };
+    let plain_words = resolver.plain_words.unwrap_or_default();
     Ok(Translation {
         root,
         conditions: resolver.conditions,
         is_by_meaning: false,
         words: resolver.words,
         typed_words: resolver.typed_words,
-        tiers: (resolver.plain_words).and_then(|words| Tiers::new(words, fields)),
+        tiers: tiers(&plain_words, fields),
+        plain_words,
         interpretation,
     })
 }
@@ -220,6 +222,7 @@ impl Resolver<'_> {
         let mut group = Group::default();
         // Values of one attribute are alternatives: `colour:red colour:blue`.
         let mut values: BTreeMap<String, Vec<Clause>> = BTreeMap::new();
+        let mut n_stop_words = 0;
         for (position, (sign, ast)) in operands.iter().enumerate() {
             let word = plain_word(*sign, ast);
             let is_dispensable = operands.len() > 1
@@ -240,6 +243,8 @@ impl Resolver<'_> {
                 self.neighbours = neighbours(operands, position);
             }
             let Some(clause) = self.node(ast, operand_context) else {
+                n_stop_words +=
+                    usize::from(word.is_some_and(|word| word.text.contains(char::is_alphanumeric)));
                 continue;
             };
             if context.is_root && occur != Occur::MustNot && clause.is_ranked() && !is_dispensable {
@@ -247,6 +252,7 @@ impl Resolver<'_> {
                     (Some(word), Some(words)) => words.push(PlainWord {
                         text: word.text.to_owned(),
                         clause: clause.clone(),
+                        n_stop_words: std::mem::take(&mut n_stop_words),
                     }),
                     _ => self.plain_words = None,
                 }

@@ -1,4 +1,4 @@
-//! The text index of a chunk of the tail, which is built on first use and dropped with the chunk.
+//! The text index of a chunk of the tail, which is built when it is searched and dropped with the chunk.
 
 use std::sync::Arc;
 
@@ -9,19 +9,15 @@ use crate::text::{Analyzer, has_other_spelling};
 use crate::types::{Analysis, AttrId};
 
 /// The index of one attribute.
-pub(in crate::read) struct ChunkText {
-    pub(in crate::read) index: TextInMemory,
+pub(crate) struct ChunkText {
+    pub(crate) index: TextInMemory,
     /// The terms with accents or punctuation, ascending, which every search box looks through.
-    pub(in crate::read) other_spellings: Vec<Box<str>>,
+    pub(crate) other_spellings: Vec<Box<str>>,
 }
 
 impl ChunkText {
     /// Errors: `Internal`.
-    pub(in crate::read) fn of(
-        chunk: &Chunk,
-        attr: AttrId,
-        analysis: Analysis,
-    ) -> Result<Arc<Self>> {
+    pub(crate) fn of(chunk: &Chunk, attr: AttrId, analysis: Analysis) -> Result<Arc<Self>> {
         chunk.derived((attr, analysis), || {
             let mut analyzer = Analyzer::new(&analysis);
             let rows = std::slice::from_ref(chunk.rows());
