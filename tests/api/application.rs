@@ -12,7 +12,8 @@ use elacsym::types::Entropy;
 use serde_json::{Value, json};
 
 use super::cold::server;
-use super::rig::{QUERY, Rig};
+use super::recall::base64;
+use super::rig::{QUERY, Rig, ids};
 use super::text::ask;
 
 const SEGMENT_ROWS: u64 = 5_000;
@@ -79,13 +80,13 @@ async fn first_query_of_each_kind_keeps_to_its_round_trips_requests_and_bytes() 
         (
             "search box",
             json!({"search": "word3 word70 word900"}),
-            [9, 45, 3_400],
+            [6, 45, 4_600],
         ),
-        ("words", json!({"rank_by": words}), [6, 32, 3_400]),
+        ("words", json!({"rank_by": words}), [5, 32, 3_400]),
         (
             "phrase",
             json!({"rank_by": words, "filters": phrase}),
-            [8, 40, 4_400],
+            [7, 40, 4_800],
         ),
         (
             "newest",
@@ -127,6 +128,58 @@ async fn first_query_of_each_kind_keeps_to_its_round_trips_requests_and_bytes() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn first_query_finds_its_rows_in_a_new_segment_by_a_part_of_its_codes() {
+    const DIMS: usize = 768;
+    const TOPICS: u64 = 40;
+    let noise = |seed: u64| {
+        let random = SeededEntropy::new(seed);
+        (0..DIMS).map(move |_| (random.next_u128() % 2_001) as f32 / 1_000.0 - 1.0)
+    };
+    // The new rows are of other topics, so they hold all neighbours of a query.
+    let vector = |number: u64| {
+        let topic = number % TOPICS + TOPICS * u64::from(number >= 12_000);
+        let parts = noise(!topic)
+            .zip(noise(!(number % 1_000 + 100)))
+            .zip(noise(number));
+        base64(&Vec::from_iter(
+            parts.map(|((a, b), c)| a + 0.7 * b + 0.5 * c),
+        ))
+    };
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let rig = Rig::on(Arc::clone(&bucket), without_merges);
+    for (numbers, step) in [(0..12_000, "compact"), (12_000..22_000, "flush")] {
+        for start in numbers.step_by(200) {
+            let rows = (start..start + 200).map(|id| json!({"id": id, "vector": vector(id)}));
+            rig.write(
+                json!({"upsert_rows": Vec::from_iter(rows), "distance_metric": "cosine_distance"}),
+            )
+            .await;
+        }
+        rig.post(step).await;
+    }
+    let (mut n_found, mut second_bytes) = (0, 0);
+    for number in 30_000..30_010 {
+        let query = |kind| json!({"rank_by": ["vector", kind, vector(number)], "limit": 10});
+        let mut exact = query("kNN");
+        exact["filters"] = json!(["id", "Gte", 0]);
+        let (truth, server) = (rig.ids(exact).await, server(&bucket, number));
+        let found = ids(&ask(&server, "POST", QUERY, query("ANN")).await);
+        n_found += found.iter().filter(|id| truth.contains(id)).count();
+        let mut again = query("ANN");
+        again["limit"] = json!(9);
+        let second = ask(&server, "POST", QUERY, again).await;
+        second_bytes += second["performance"]["store_bytes"]
+            .as_u64()
+            .expect("a number");
+    }
+    assert!(n_found >= 97, "{n_found}");
+    assert!(
+        second_bytes > 10 * 2_000_000,
+        "the row codes were left to the next query: {second_bytes}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn large_tail_is_flushed_once_writes_pause_and_a_small_one_is_left() {
     let rig = Rig::with(|options| options.flush_bytes = 8 << 20);
     rig.write(upsert(0..10)).await;
@@ -141,6 +194,30 @@ async fn large_tail_is_flushed_once_writes_pause_and_a_small_one_is_left() {
     assert_eq!(unflushed_rows(&rig).await, 2_010, "the writes went on");
     sleep_ms(21_000).await;
     assert_eq!(unflushed_rows(&rig).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_rows_are_indexed_as_they_come_only_while_their_text_is_searched() {
+    let rig = Rig::with(|options| options.flush_bytes = 1 << 30);
+    let tail_bytes = async || {
+        sleep_ms(100).await;
+        // A write publishes the size.
+        rig.write(json!({"deletes": [id(u64::MAX)]})).await;
+        rig.get("/v1/namespaces/t/stats").await["tail"]["memory_bytes"]
+            .as_u64()
+            .expect("a number")
+    };
+    let bytes_added_by_search = async |numbers: Range<u64>| {
+        load(&rig, numbers).await;
+        let before = tail_bytes().await;
+        rig.query(json!({"rank_by": ["text", "BM25", "word3"], "limit": 1}))
+            .await;
+        tail_bytes().await - before
+    };
+    assert!(bytes_added_by_search(0..4_000).await > 100_000);
+    assert!(bytes_added_by_search(4_000..8_000).await < 10_000);
+    rig.clock.advance_ms(31_000);
+    assert!(bytes_added_by_search(8_000..12_000).await > 100_000);
 }
 
 #[tokio::test]

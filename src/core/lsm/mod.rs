@@ -46,5 +46,5 @@ pub use segment::{
     SegmentId, VectorIndex,
 };
 pub use state::{Anchor, ApplyOutcome, State};
-pub use tail::{Chunk, Tail, TailLookup, TailView, TouchedIds};
+pub use tail::{Chunk, Tail, TailLookup, TailView, TouchedIds, UNMERGED_TEXT_CHUNK_ROWS_MIN};
 pub use types::{Link, MergeInput, Rotation};

@@ -31,7 +31,7 @@ use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limi
 const UNMERGED_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 8;
 
 /// The same with full-text search, since a query looks up each of its terms in every chunk.
-const UNMERGED_TEXT_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 2;
+pub const UNMERGED_TEXT_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 2;
 
 /// The `delete_seqs` value of a live row.
 const NOT_DELETED: u64 = u64::MAX;
@@ -46,7 +46,7 @@ pub struct Chunk {
     last_insert_seq: u64,
     /// The delete sequence of each row; allocated on the first delete.
     delete_seqs: OnceLock<Box<[AtomicU64]>>,
-    derived: DerivedData,
+    derived: Arc<DerivedData>,
 }
 
 /// The insert sequences of a chunk's rows.
@@ -87,7 +87,7 @@ impl Chunk {
             insert_seqs: InsertSeqs::Uniform(insert_seq.0),
             last_insert_seq: insert_seq.0,
             delete_seqs: OnceLock::new(),
-            derived: DerivedData::default(),
+            derived: Arc::default(),
         }
     }
 
@@ -226,7 +226,11 @@ impl Chunk {
             ),
             last_insert_seq: self.born_at(*last_row as usize),
             delete_seqs: OnceLock::new(),
-            derived: DerivedData::default(),
+            derived: if keeps_all_rows {
+                Arc::clone(&self.derived)
+            } else {
+                Arc::default()
+            },
         }))
     }
 
@@ -249,7 +253,7 @@ impl Chunk {
             } else {
                 OnceLock::new()
             },
-            derived: DerivedData::default(),
+            derived: Arc::default(),
         })
     }
 }
