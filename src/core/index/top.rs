@@ -87,7 +87,7 @@ struct Candidate {
 pub struct TopRow {
     /// The number of the row.
     pub row: u32,
-    /// Its value for each key; `None` unless all are columns of numbers.
+    /// The value for each key; `None` unless all are columns of numbers.
     pub values: Option<Vec<Value>>,
 }
 

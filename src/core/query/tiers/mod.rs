@@ -50,7 +50,7 @@ pub(super) struct Word {
     pub(super) condition: Option<Filter>,
     /// The symbols that it was typed with.
     pub(super) symbols: Symbols,
-    /// Its position, less that of the word before it.
+    /// The position, less that of the word before it.
     pub(super) distance: usize,
 }
 
@@ -96,7 +96,7 @@ pub struct TierField {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct TermRole {
     words: u8,
-    /// Those of which it ends a form.
+    /// The words of which it ends a form.
     ends: u8,
 }
 

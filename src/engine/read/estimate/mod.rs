@@ -5,6 +5,7 @@
 
 mod late_interaction;
 mod model;
+mod text;
 mod trace;
 mod vector_index;
 

@@ -22,7 +22,7 @@ const PREFIXES_MAX: usize = 8;
 /// The outcome of looking up the words of a search.
 pub(in crate::read) struct FoundWords {
     pub(in crate::read) variants: Vec<Variant>,
-    /// Those of the words as typed.
+    /// The frequencies of the words as typed.
     pub(in crate::read) frequencies: Frequencies,
 }
 
