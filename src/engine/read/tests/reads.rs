@@ -32,7 +32,7 @@ async fn query_that_prunes_every_segment_sends_no_store_requests() {
 }
 
 #[tokio::test]
-async fn top_k_by_attribute_reads_only_footers_indexes_and_candidate_rows() {
+async fn top_k_by_attribute_reads_only_footers_and_indexes() {
     let world = World::new(&mut Seed(13)).await;
     let spread = world.spread();
     let mut query = world.nearest(3);
@@ -42,10 +42,10 @@ async fn top_k_by_attribute_reads_only_footers_indexes_and_candidate_rows() {
     }]);
     query.filter = Some(world.bind_filter(&ints_from(2)));
     ask(&spread, &query).await.expect("an answer");
-    // Per segment: the footer, the index and the candidate rows.
-    assert_eq!(world.gets(), 3 * N_SEGMENTS as u64);
+    // Per segment: the footer, and the index with the keys and the ids.
+    assert_eq!(world.gets(), 2 * N_SEGMENTS as u64);
     ask(&spread, &query).await.expect("an answer");
-    assert_eq!(world.gets(), 3 * N_SEGMENTS as u64);
+    assert_eq!(world.gets(), 2 * N_SEGMENTS as u64);
 }
 
 #[tokio::test]
