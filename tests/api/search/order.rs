@@ -43,6 +43,16 @@ impl Shelf {
         let mut rows = Vec::new();
         for id in ids {
             self.books[id] = [self.text(7), self.text(2)];
+            // Long texts are judged in another way.
+            for _ in 0..self.below(3) * 50 * usize::from(id >= 650) {
+                let place = self.below(self.books[id][0].len() + 1);
+                let word = if self.below(5) == 0 {
+                    self.text(1)[0]
+                } else {
+                    "fox"
+                };
+                self.books[id][0].insert(place, word);
+            }
             let [title, author] = self.books[id].clone().map(|words| words.join(" "));
             rows.push(json!({"id": id, "title": title, "author": author, "group": id % 7}));
         }

@@ -417,11 +417,11 @@ fn terms_with_prefixes_are_those_of_a_full_listing_across_blocks() {
     for (length, step) in [(1, 2), (2, 3), (3, 1), (4, 7), (5, 101)] {
         let numbers = (0..1_u32 << (4 * length)).step_by(step);
         let prefixes = Vec::from_iter(numbers.map(|number| format!("{number:0length$x}")));
-        let has_prefix = |term: &&Box<str>| {
+        let has_prefix = |term: &str| {
             term.get(..length)
                 .is_some_and(|start| prefixes.binary_search(&start.to_owned()).is_ok())
         };
-        let expected = Vec::from_iter(all.iter().filter(has_prefix).cloned());
+        let expected = Vec::from_iter(all.iter().filter(|term| has_prefix(term)).cloned());
         assert!(!expected.is_empty());
         assert_eq!(
             index.terms(&prefixes, |_| true).expect("terms"),

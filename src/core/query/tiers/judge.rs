@@ -86,10 +86,21 @@ impl BoundTiers {
                 .iter()
                 .position(is_last)
                 .map_or(rows.len(), |index| index + 1);
+            let pairs = self.pairs(fields, &rows[..n_rows], n_tokens)?;
+            let mut open_indexes = Vec::new();
+            for (index, pairs) in pairs.into_iter().enumerate() {
+                match pairs {
+                    Some(pairs) => {
+                        tiers[index] = tiers[index].with_positions(pairs.count_ones(), true, 0)
+                    }
+                    None => open_indexes.push(index),
+                }
+            }
+            let open_rows: Vec<u32> = open_indexes.iter().map(|index| rows[*index]).collect();
             hits.clear();
             for ((field, occurrences), number) in self.fields.iter().zip(fields).zip(0..) {
                 for (term, role) in field.roles.iter().enumerate() {
-                    occurrences.each_in(term, &rows[..n_rows], |index, occurrence| {
+                    occurrences.each_in(term, &open_rows, |index, occurrence| {
                         hits.push(Hit {
                             row: index as u32,
                             field: number,
@@ -103,7 +114,7 @@ impl BoundTiers {
             // Each token has left a sorted run, and this sort merges runs.
             hits.sort_by_key(|hit| (hit.row, hit.field, hit.position));
             for row_hits in hits.chunk_by(|a, b| a.row == b.row) {
-                let index = row_hits[0].row as usize;
+                let index = open_indexes[row_hits[0].row as usize];
                 tiers[index] = judge.complete(tiers[index], rows[index], row_hits);
             }
             checkpoint();

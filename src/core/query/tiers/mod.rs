@@ -5,6 +5,7 @@
 
 mod judge;
 mod matches;
+mod pairs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -148,7 +148,7 @@ async fn candidates(
         .iter()
         .map(|other| &other.token)
         .filter(|token| !is_scanned(token));
-    let unscanned: BTreeSet<&Box<str>> = unscanned.collect();
+    let unscanned: BTreeSet<_> = unscanned.collect();
     let (similar_terms, counts) = try_join(
         vocabulary.terms(vec![term.initial()], word.is_near(term)),
         vocabulary.frequencies(unscanned.iter().copied().cloned().collect()),
@@ -158,7 +158,7 @@ async fn candidates(
         .into_iter()
         .zip(counts.having)
         .filter(|(_, count)| *count > 0);
-    let stored: BTreeSet<&Box<str>> = stored_others
+    let stored: BTreeSet<_> = stored_others
         .map(|(token, _)| token)
         .chain(&similar_terms)
         .collect();
