@@ -1,6 +1,5 @@
 //! The reads that each kind of query makes in one segment. Mirrors `scan/`, `vector/`, `aggregate/` and `fetch.rs`.
 
-use super::text::{RARE_WORD_SHARE, word_share};
 use super::trace::{Read, Stage, Trace, Unit, draw};
 use crate::filter::{self, BoundFilter, Columns, Target, Verdict};
 use crate::format::segment::Region;
@@ -35,6 +34,10 @@ const RERANK_FACTOR: f64 = 1.6;
 /// The same in a vector index, which has only 1-bit codes, and its candidates besides.
 const INDEX_RERANK_FACTOR: f64 = 9.0;
 const INDEX_RERANK_ROWS: f64 = 80.0;
+/// Words up to this length are taken to be common; the shares of rows that common and other words occur in.
+const COMMON_WORD_LETTERS: usize = 3;
+const COMMON_WORD_SHARE: f64 = 0.3;
+pub(super) const RARE_WORD_SHARE: f64 = 0.01;
 
 /// A query's progress in one segment.
 pub(super) struct SegmentModel<'a> {
@@ -476,5 +479,14 @@ impl<'a> SegmentModel<'a> {
         draws
             .filter_map(|draw_index| self.trace.read_at(region, draw(&seed, draw_index), n_bytes))
             .collect()
+    }
+}
+
+/// The assumed share of the rows that have a word.
+pub(super) fn word_share(word: &str) -> f64 {
+    if word.chars().count() <= COMMON_WORD_LETTERS {
+        COMMON_WORD_SHARE
+    } else {
+        RARE_WORD_SHARE
     }
 }

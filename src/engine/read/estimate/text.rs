@@ -1,6 +1,6 @@
 //! The reads of a segment's text indexes. Mirrors `text/`.
 
-use super::model::{DICTIONARY_BLOCK_BYTES, SegmentModel};
+use super::model::{DICTIONARY_BLOCK_BYTES, RARE_WORD_SHARE, SegmentModel, word_share};
 use super::trace::{Read, Stage, Unit, draw};
 use crate::filter::Columns;
 use crate::format::segment::Region;
@@ -11,10 +11,6 @@ use crate::read::text::variants::WHOLE_DICTIONARY_TERMS_MAX;
 use crate::types::AttrId;
 
 const DICTIONARY_ENTRY_BYTES: f64 = 16.0;
-/// Words up to this length are taken to be common; the shares of rows that common and other words occur in.
-const COMMON_WORD_LETTERS: usize = 3;
-const COMMON_WORD_SHARE: f64 = 0.3;
-pub(super) const RARE_WORD_SHARE: f64 = 0.01;
 
 impl SegmentModel<'_> {
     /// Looks up the words of a search box, assuming that none is misspelled.
@@ -121,15 +117,6 @@ impl SegmentModel<'_> {
         };
         self.trace.read(Stage::Directory, Unit::Pieces, blocks);
         self.trace.read(Stage::Lists, Unit::Pieces, reads);
-    }
-}
-
-/// The assumed share of the rows that have a word.
-pub(super) fn word_share(word: &str) -> f64 {
-    if word.chars().count() <= COMMON_WORD_LETTERS {
-        COMMON_WORD_SHARE
-    } else {
-        RARE_WORD_SHARE
     }
 }
 
