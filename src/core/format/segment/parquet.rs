@@ -101,8 +101,11 @@ fn properties(
         .set_column_dictionary_enabled(ColumnPath::from(layout::ID_COLUMN), false);
     for (name, attribute) in &schema.attributes {
         if grain == Grain::Fine && outgrows_dictionary(chunks, attribute.id) {
-            properties =
-                properties.set_column_dictionary_enabled(ColumnPath::from(name.as_str()), false);
+            // In small pages, zstd doubles the time of a scan of long texts. LZ4 does not, and takes half as many bytes again.
+            let path = || ColumnPath::from(name.as_str());
+            properties = properties
+                .set_column_dictionary_enabled(path(), false)
+                .set_column_compression(path(), Compression::LZ4_RAW);
         }
     }
     for (name, attribute) in schema.vectors() {

@@ -12,10 +12,9 @@ use std::sync::Arc;
 use arrow_array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow_schema::{DataType, SchemaRef};
 use bytes::Bytes;
-use parquet::basic::Compression;
 
 use self::array::ArrayDraft;
-use self::page::{DataPage, ValueWidth};
+use self::page::{ChunkFormat, Codec, DataPage, ValueWidth};
 use super::columns::projection;
 use super::footer::Footer;
 use super::metadata;
@@ -63,9 +62,7 @@ struct ChunkPlan {
     /// The first row of each page, and how many of the read's rows it holds.
     pages: Vec<(u32, usize)>,
     max_definition_level: u32,
-    /// The size and the number of values of the whole chunk, which bound what a page may claim.
-    bytes_max: u64,
-    values_max: u64,
+    format: ChunkFormat,
 }
 
 #[derive(Debug)]
@@ -139,9 +136,7 @@ impl PointRead {
                 continue;
             }
             let chunk = file.row_groups().get(group_index)?.columns().get(leaf)?;
-            if !matches!(chunk.compression(), Compression::ZSTD(_)) {
-                return None;
-            }
+            let codec = Codec::of(chunk.compression())?;
             let page_index = file.page_index_for_row_group(group_index);
             let locations = page_index.page_locations(leaf)?;
             // The footer has checked that these offsets lie in the file.
@@ -177,8 +172,11 @@ impl PointRead {
                 dictionary,
                 pages,
                 max_definition_level: u32::try_from(chunk.column_descr().max_def_level()).ok()?,
-                bytes_max,
-                values_max: u64::try_from(chunk.num_values()).ok()?,
+                format: ChunkFormat {
+                    codec,
+                    bytes_max,
+                    values_max: u64::try_from(chunk.num_values()).ok()?,
+                },
             });
         }
         later_rows.is_empty().then_some(chunks)
@@ -246,13 +244,13 @@ impl PointRead {
         );
         let (mut draft, mut rows) = (ArrayDraft::default(), self.rows.iter());
         for chunk in chunks {
-            let limits = (chunk.bytes_max, chunk.values_max);
+            let format = chunk.format;
             let dictionary = match &chunk.dictionary {
                 ChunkDictionary::Absent => None,
                 ChunkDictionary::Decoded(values) => Some(Arc::clone(values)),
                 ChunkDictionary::Stored(offset) => {
                     let values =
-                        Arc::new(PageValues::of_dictionary(pieces.next()?, width, limits)?);
+                        Arc::new(PageValues::of_dictionary(pieces.next()?, width, format)?);
                     new_dictionaries.push((*offset, Arc::clone(&values)));
                     Some(values)
                 }
@@ -260,7 +258,7 @@ impl PointRead {
             for (first_row, n_rows) in &chunk.pages {
                 let levels = (is_list, chunk.max_definition_level);
                 let mut page =
-                    DataPage::decode(pieces.next()?, width, levels, limits, dictionary.as_deref())?;
+                    DataPage::decode(pieces.next()?, width, levels, format, dictionary.as_deref())?;
                 for row in rows.by_ref().take(*n_rows) {
                     let values = page.seek((row - first_row) as usize)?;
                     for value in values.clone().unwrap_or_default() {

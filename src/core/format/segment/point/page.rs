@@ -1,4 +1,4 @@
-//! Decodes a Parquet page of the kinds that segments have: version 1, zstd, plain or dictionary values.
+//! Decodes a Parquet page of the kinds that segments have: version 1, zstd or LZ4, plain or dictionary values.
 //!
 //! Every function returns `None` for bytes that are malformed.
 
@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::ops::Range;
 
 use arrow_schema::DataType;
+use parquet::basic::Compression;
 use zstd::bulk::Decompressor;
 
 /// Page types and encodings, by their numbers in Parquet's `PageHeader`.
@@ -20,6 +21,46 @@ const THRIFT_STRUCT: u8 = 12;
 thread_local! {
     /// Setting up a context costs more than a page.
     static DECOMPRESSOR: RefCell<Option<Decompressor<'static>>> = const { RefCell::new(None) };
+}
+
+/// The compression of a page.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Codec {
+    Zstd,
+    Lz4,
+}
+
+impl Codec {
+    /// The codec of a column chunk; `None` for one that segments do not use.
+    pub(super) fn of(compression: Compression) -> Option<Self> {
+        match compression {
+            Compression::ZSTD(_) => Some(Self::Zstd),
+            Compression::LZ4_RAW => Some(Self::Lz4),
+            _ => None,
+        }
+    }
+
+    /// Expands `stored` to at most `n_bytes`.
+    fn decompress(self, stored: &[u8], n_bytes: usize) -> Option<Vec<u8>> {
+        match self {
+            Self::Zstd => DECOMPRESSOR.with_borrow_mut(|decompressor| {
+                if decompressor.is_none() {
+                    *decompressor = Decompressor::new().ok();
+                }
+                decompressor.as_mut()?.decompress(stored, n_bytes).ok()
+            }),
+            Self::Lz4 => lz4_flex::block::decompress(stored, n_bytes).ok(),
+        }
+    }
+}
+
+/// The properties of a column chunk that its pages share.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ChunkFormat {
+    pub(super) codec: Codec,
+    /// The size and the number of values of the whole chunk, which bound what a page may claim.
+    pub(super) bytes_max: u64,
+    pub(super) values_max: u64,
 }
 
 /// The plain encoding of a value.
@@ -72,13 +113,13 @@ pub struct PageValues {
 }
 
 impl PageValues {
-    /// Decodes a dictionary page. `limits` are the bytes and the values of its column chunk.
+    /// Decodes a dictionary page.
     pub(super) fn of_dictionary(
         bytes: &[u8],
         width: ValueWidth,
-        limits: (u64, u64),
+        format: ChunkFormat,
     ) -> Option<Self> {
-        let page = RawPage::decompress(bytes, limits)?;
+        let page = RawPage::decompress(bytes, format)?;
         (page.page_type == DICTIONARY_PAGE && page.encoding == PLAIN).then_some(())?;
         Self::new(page.body, 0, width)
     }
@@ -138,15 +179,15 @@ enum DataValues<'a> {
 }
 
 impl<'a> DataPage<'a> {
-    /// Decodes a data page. `limits` are the bytes and the values of its column chunk.
+    /// Decodes a data page.
     pub(super) fn decode(
         bytes: &[u8],
         width: ValueWidth,
         (is_list, max_definition_level): (bool, u32),
-        limits: (u64, u64),
+        format: ChunkFormat,
         dictionary: Option<&'a PageValues>,
     ) -> Option<Self> {
-        let page = RawPage::decompress(bytes, limits).filter(|page| page.page_type == DATA_PAGE)?;
+        let page = RawPage::decompress(bytes, format).filter(|page| page.page_type == DATA_PAGE)?;
         let mut rest = &page.body[..];
         let mut take_levels = |max_level: u32| match max_level {
             0 => Some(Vec::new()),
@@ -240,21 +281,17 @@ struct RawPage {
 
 impl RawPage {
     /// The body is the end of `bytes`, so only the first fields of the header are parsed.
-    fn decompress(bytes: &[u8], (bytes_max, values_max): (u64, u64)) -> Option<Self> {
+    fn decompress(bytes: &[u8], format: ChunkFormat) -> Option<Self> {
         let mut header = bytes;
         let page_type = take_next_field(&mut header)?;
         let (n_bytes, n_stored_bytes) =
             (take_next_field(&mut header)?, take_next_field(&mut header)?);
         (header.split_off_first()? & 0xf == THRIFT_STRUCT).then_some(())?;
         let (n_levels, encoding) = (take_next_field(&mut header)?, take_next_field(&mut header)?);
-        (n_bytes as u64 <= bytes_max && n_levels as u64 <= values_max).then_some(())?;
+        (n_bytes as u64 <= format.bytes_max && n_levels as u64 <= format.values_max)
+            .then_some(())?;
         let stored = header.get(header.len().checked_sub(n_stored_bytes)?..)?;
-        let body = DECOMPRESSOR.with_borrow_mut(|decompressor| {
-            if decompressor.is_none() {
-                *decompressor = Decompressor::new().ok();
-            }
-            decompressor.as_mut()?.decompress(stored, n_bytes).ok()
-        })?;
+        let body = format.codec.decompress(stored, n_bytes)?;
         (body.len() == n_bytes).then_some(Self {
             page_type,
             n_levels,

@@ -116,8 +116,24 @@ fn ten_rows_decode_ten_small_pages_whatever_the_size_of_their_texts() {
         let columns = (&attrs(&schema)[..], false);
         let first_read = plan(&footer, columns, &rows, &Dictionaries::new());
         let bytes = fetch(&sealed.parquet, &first_read);
-        let dictionaries = first_read.decode(&bytes).unwrap().dictionaries;
-        let read = plan(&footer, columns, &rows, &dictionaries.into_iter().collect());
+        let found = first_read.decode(&bytes).unwrap();
+        let mut column_read = ColumnRead::new(&footer, columns.0, false, Some(&rows)).unwrap();
+        let expected = joined(&read_all(&mut column_read, &sealed.parquet).unwrap());
+        assert_eq!(found.batch, expected, "{text_bytes}");
+        let codec = footer
+            .parquet()
+            .metadata()
+            .row_group(0)
+            .column(1)
+            .compression();
+        let is_lz4 = codec == ::parquet::basic::Compression::LZ4_RAW;
+        assert_eq!(is_lz4, text_bytes > 64, "{text_bytes}");
+        let read = plan(
+            &footer,
+            columns,
+            &rows,
+            &found.dictionaries.into_iter().collect(),
+        );
         let n_bytes = read.decoded_bytes();
         assert!(
             n_bytes <= 10 * (text_bytes + (16 << 10)),
