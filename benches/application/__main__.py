@@ -90,7 +90,7 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
     workload = Workload(rows, given.rows)
     yield f"{given.rows:,} rows, texts of about {given.text_bytes:,} bytes, {given.ids} ids, seed {given.seed}"
 
-    folder = home / f"{given.folder.resolve().name}-{given.rows}-rows-{given.text_bytes}-bytes-seed-{given.seed}"
+    folder = home / rows.shape.name(given.rows)
     store = Store(given.server, folder / f"{given.store}-{given.ids}-ids", dict(given.set))
     builds = [kept(store.folder, partial(store.load, workload), given.reload)]
     builds += [kept(folder / name, partial(peers.build, name, folder / name, workload)) for name in given.peers]

@@ -31,6 +31,9 @@ class Shape:
     text_bytes: int
     ids: str
 
+    def name(self, count: int) -> str:
+        return f"{self.folder.resolve().name}-{count}-rows-{self.text_bytes}-bytes-seed-{self.seed}"
+
 
 class Rows:
     def __init__(self, shape: Shape) -> None:

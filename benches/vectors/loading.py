@@ -2,6 +2,7 @@
 
 import binascii
 import importlib
+import itertools
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -47,13 +48,18 @@ def arrow(batch: Batch) -> Any:
 
 
 def load_in_bulk(client: Client, base: Vectors, attributes: Mapping[str, Integers], metric: str) -> None:
+    stream_in_bulk(client, batches(base, attributes), len(base), metric)
+
+
+def stream_in_bulk(client: Client, rows: Iterator[Batch], count: int, metric: str) -> None:
     """Sends all rows as one Arrow stream."""
-    schema = arrow(next(batches(base, attributes))).schema
+    first = next(rows)
+    schema = arrow(first).schema
     path = f"{ADMIN}/bulk?format=arrow&distance_metric={metric}"
     client.socket.sendall(f"POST {path} HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n".encode())
     with importlib.import_module("pyarrow").ipc.new_stream(client, schema) as stream:
-        for batch in batches(base, attributes):
+        for batch in itertools.chain([first], rows):
             stream.write_batch(arrow(batch))
     client.socket.sendall(b"0\r\n\r\n")
     status, text = client.receive()
-    assert status == 200 and json.loads(text)["rows_upserted"] == len(base), text
+    assert status == 200 and json.loads(text)["rows_upserted"] == count, text

@@ -1,0 +1,78 @@
+"""Measures what a vector index costs as its namespace grows, and what a first query costs under a filter.
+
+FOLDER has `base.npy`, rows of unit length in the order in which they arrive, and `queries.npy`.
+Progress goes to standard error.
+"""
+
+import argparse
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from application import rows as passages
+from vectors import remote
+from vectors.arguments import names, pair
+
+from . import filters, indexers, scale, steps
+from .bench import Bench
+from .rows import FILES, Rows
+
+STATES = ("steps", "scale", "indexers", "filters")
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="growth", description=__doc__)
+    add = parser.add_argument
+    add("server", metavar="SERVER", help="the release binary")
+    add("folder", metavar="FOLDER", type=Path)
+    add("--rows", type=int, help="taken evenly from the set (default: all)")
+    add("--seed", type=int, default=1, help="of the rows that are taken, and of the topics (%(default)s)")
+    add("--states", type=partial(names, STATES), default=list(STATES), help=f"some of {','.join(STATES)}")
+    add("--passages", metavar="FOLDER", type=Path, help="the set `passages-256`, which the filters need")
+    add("--passage-rows", type=int, default=600_000, help="its rows (%(default)s)")
+    add("--keep", metavar="FOLDER", type=Path, help="keeps the loaded stores there, or uses those it has")
+    add("--set", metavar="KEY=VALUE", type=pair, action="append", default=[], help="a setting for every server")
+    add("--queries", type=int, default=500, help="in a warm state (%(default)s)")
+    add("--starts", type=int, default=5, help="new servers for each kind of first query (%(default)s)")
+    add("--delay-ms", type=float, default=300, help="added to each request to the remote store (%(default)s)")
+    given = parser.parse_intermixed_args()
+    if "filters" in given.states and not given.passages:
+        parser.error("expected --passages, or --states without filters")
+    # Checked now, since a run may reach the part that needs them only after an hour.
+    programs = [given.server, *(remote.PROGRAMS if {"scale", "filters"} & set(given.states) else ())]
+    files = [given.folder / name for name in FILES]
+    files += [given.passages / name for name in passages.FILES if given.passages]
+    missing = [name for name in programs if not shutil.which(name)] + [str(one) for one in files if not one.exists()]
+    if missing:
+        parser.error(f"not found: {', '.join(missing)}")
+    return given
+
+
+def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
+    rows = Rows(given.folder, given.rows, given.queries, given.seed)
+    bench = Bench(given.server, home, rows, dict(given.set), given.starts, given.delay_ms / 1e3)
+    yield f"{len(rows):,} rows of {rows.vectors.shape[1]} x {rows.vectors.dtype}, seed {given.seed}"
+    for state, measure in (("steps", steps.measure), ("scale", scale.measure), ("indexers", indexers.measure)):
+        if state in given.states:
+            yield measure(bench)
+    if "filters" in given.states:
+        yield filters.measure(bench, given.passages, given.passage_rows)
+
+
+def main() -> None:
+    given, began = parse(), time.monotonic()
+    # Unwinds, so that the servers are stopped and the folders removed.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    with tempfile.TemporaryDirectory() as passing:
+        for section in sections(given, (given.keep or Path(passing)).resolve()):
+            print(section, end="\n\n", flush=True)
+            print(f"after {time.monotonic() - began:.0f} s", file=sys.stderr)
+
+
+if __name__ == "__main__":
+    main()

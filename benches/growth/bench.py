@@ -1,0 +1,97 @@
+"""Loads rows into a store, and asks a server."""
+
+import json
+import re
+import statistics
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from application.asking import is_cached
+from application.kept import kept
+from vectors.datasets import K, Queries
+from vectors.loading import stream_in_bulk
+from vectors.processes import Build, finish_index, folder_bytes, timed, wait_idle, wait_until
+from vectors.server import ADMIN, NAMESPACE, Server, bodies
+
+from .rows import Rows
+
+# Replaced files would else fill the disk.
+SETTINGS = {"retention.history": "0s", "gc.interval": "10s", "metrics.census": "false"}
+ROUNDS = 5
+
+
+@dataclass(frozen=True)
+class Bench:
+    binary: str
+    home: Path
+    rows: Rows
+    settings: Mapping[str, str]
+    # Of first queries: new servers for each kind, and what is added to each request to the remote store.
+    starts: int
+    delay_seconds: float
+
+    def serve(self, store: str | Path, settings: Mapping[str, str] | None = None) -> Server:
+        return Server(self.binary, store, {**SETTINGS, **(settings or {}), **self.settings})
+
+    def loaded(self, rows: Rows, name: str, settings: Mapping[str, str] | None = None) -> tuple[Path, Build]:
+        """Returns a store with all rows, loaded at once, and what that cost."""
+        folder = self.home / f"{rows.folder.resolve().name}-{len(rows)}-rows-seed-{rows.seed}" / name
+
+        def fill() -> Build:
+            with self.serve(folder, settings) as server:
+                add(server, rows, range(len(rows)))
+                return Build(name, server.cpu_seconds(), server.peak_mib(), folder_bytes(folder))
+
+        return folder, kept(folder, fill)
+
+
+def add(server: Server, rows: Rows, places: range) -> None:
+    """Loads rows, and waits for the merges and indexes that they make due."""
+    server.client.reconnect()
+    stream_in_bulk(server.client, rows.batches(places), len(places), "cosine_distance")
+    settle(server)
+
+
+def settle(server: Server) -> None:
+    server.client.ask("POST", f"{ADMIN}/flush")
+    server.finish_index()
+    wait_idle(server.process, server.claimed)
+
+
+def bytes_read(server: Server) -> float:
+    server.client.reconnect()
+    text = server.client.exchange("GET", "/metrics", "").decode()
+    values = re.findall(r'^elacsym_store_bytes_total{operation="get[^"]*".*} (\S+)$', text, re.MULTILINE)
+    assert values, "no metric of the bytes read from the store"
+    return sum(map(float, values))
+
+
+def ask(server: Server, queries: Queries) -> tuple[float, float]:
+    """Returns the CPU seconds of a query, and the recall."""
+    server.client.reconnect()
+    requests = [("POST", f"{NAMESPACE}/query", body) for body in bodies(queries.vectors, K)]
+    cpu, _, texts = timed(server.client.exchange, requests, server.cpu_seconds)
+    return cpu, queries.recall([row["id"] for row in json.loads(text)["rows"]] for text in texts)
+
+
+def warm_up(server: Server, queries: Queries) -> None:
+    server.client.reconnect()
+    wait_until(lambda: is_cached(server))
+
+    def burst() -> int:
+        ask(server, queries)
+        return len(queries)
+
+    # Queries decide what becomes resident.
+    finish_index(server.process, burst, 0, server.claimed)
+
+
+def compare(server: Server, baseline: Server, turns: Sequence[Queries]) -> tuple[float, float, float]:
+    """Asks both in turns, since a shared machine drifts. Returns the server's CPU seconds, the ratio and its recall."""
+    samples = [(ask(server, queries), ask(baseline, queries)[0]) for queries in turns]
+    return (
+        statistics.median(cpu for (cpu, _), _ in samples),
+        statistics.median(cpu / other for (cpu, _), other in samples),
+        statistics.fmean(recall for (_, recall), _ in samples),
+    )
