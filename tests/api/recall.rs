@@ -15,7 +15,9 @@ use super::app;
 use super::rig::Rig;
 use super::text::{ask, ranked};
 
+mod corpus;
 mod filters;
+mod growth;
 #[path = "../../benches/support/mixture.rs"]
 mod mixture;
 

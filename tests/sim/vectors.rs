@@ -1,4 +1,4 @@
-//! Vector searches, on one node and in shards, beside a node that builds or moves a vector index and is killed, and beside writes,
+//! Vector searches, on one node and in shards, beside a node that builds, appends to or moves a vector index and is killed, and beside writes,
 //! branches, restores and garbage collection.
 //!
 //! Only the keeper changes documents, one call at a time, so the expected contents are exact.
@@ -29,8 +29,9 @@ use crate::branches::{Verdict, must, options};
 pub(crate) const ROW: &str = "row returned";
 pub(crate) const NEAREST_ROW: &str = "row among the nearest";
 /// Events that must occur in a default run.
-pub(crate) const EVENTS: [&str; 7] = [
+pub(crate) const EVENTS: [&str; 8] = [
     "vector index searched",
+    "rows appended to a vector index",
     "shard scanned",
     "mask sent",
     "vector index file collected",
@@ -237,6 +238,9 @@ impl Simulation {
         if self.world.trap.lock().take().is_none() && has_trap {
             self.world.count("kill");
         }
+        let n_appends = victim.metrics.index_build.appends_total.get();
+        self.world
+            .count_many("rows appended to a vector index", n_appends);
         victim.crash(&self.world);
         sleep_ms(SETTLE_MS).await;
         verdict

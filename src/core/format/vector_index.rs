@@ -37,6 +37,12 @@ impl DirectoryWriter {
         self.written_bytes += run.len() as u64;
     }
 
+    /// Adds the next leaf.
+    pub fn add_leaf(&mut self, leaf: &[u8]) {
+        self.checksums.push(crc32c::crc32c(leaf));
+        self.written_bytes += leaf.len() as u64;
+    }
+
     /// Encodes the file. `directory` is `None` if no row has a vector.
     pub fn finish(self, directory: Option<&Directory>) -> Vec<u8> {
         let mut payload = (self.checksums.len() as u32).to_le_bytes().to_vec();

@@ -71,7 +71,7 @@ impl Segment {
 pub struct VectorIndex {
     /// The vector attribute.
     pub attribute: AttrId,
-    /// The index numbers its rows from 0 to below this.
+    /// The index numbers its rows from 0 to below this. It includes the [room](Self::room) for appended rows.
     pub numbers: u32,
     /// Rows that were live when it was built, or the policy's estimate of them if that was lower.
     pub live_rows: u64,
@@ -85,6 +85,17 @@ impl VectorIndex {
     /// The key of the directory, which identifies the index.
     pub fn key(&self) -> &str {
         &self.directory.path
+    }
+
+    /// The number of rows that may still be appended before it is trained again.
+    pub fn room(&self) -> u64 {
+        u64::from(self.numbers).saturating_sub(Self::numbers_for(self.live_rows, 0).into())
+    }
+
+    /// The numbers of an index with some room. Half as many again as are live are set aside, or deleted rows would count as room.
+    pub fn numbers_for(live_rows: u64, room: u64) -> u32 {
+        let numbers = live_rows.saturating_add(live_rows / 2).saturating_add(room);
+        u32::try_from(numbers).unwrap_or(u32::MAX)
     }
 }
 

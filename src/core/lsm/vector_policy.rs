@@ -1,7 +1,7 @@
 //! The policy of vector indexes: picks the next one to build or to drop.
 //!
-//! The indexes of an attribute form tiers. Rows without an index get one, which absorbs every index that is at most ten times as
-//! large as the tiers below it. So most rows lie in one index, which is trained again whenever a tenth of them is new.
+//! The indexes of an attribute form tiers. Rows without an index get one, and the tiers below an index are appended to it once they
+//! reach a twentieth of it. So most rows lie in one index, which is trained again only when its room for such rows is used up.
 
 use std::sync::Arc;
 
@@ -11,6 +11,10 @@ use crate::types::{AttrId, AttributeType};
 
 /// The ratio of sizes up to which an index is rebuilt together with the smaller ones.
 const TIER_RATIO: u64 = 10;
+/// The ratio up to which they are appended to it, which reads its leaves and none of its vectors.
+const APPEND_RATIO: u64 = 20;
+/// The room of a new index, in percent of the vectors that it was trained on. Searches get slower as it fills.
+const ROOM_PERCENT: u64 = 150;
 /// The share of an index's rows, in percent, that must still be live. Searches scan the others in vain.
 const LIVE_PERCENT_MIN: u64 = 75;
 
@@ -32,18 +36,20 @@ pub struct IndexJob {
     pub inputs: Vec<SegmentId>,
     /// The directory keys of the indexes to replace.
     pub replaced: Vec<String>,
+    /// The one of those that the other rows are appended to; `None` if all rows train a new index.
+    pub base: Option<Arc<VectorIndex>>,
 }
 
 /// An index, or the rows without one.
 #[derive(Debug, Default)]
 struct Tier<'a> {
-    index: Option<&'a VectorIndex>,
+    index: Option<&'a Arc<VectorIndex>>,
     segments: Vec<SegmentId>,
     live_rows: u64,
 }
 
 impl<'a> Tier<'a> {
-    fn of_index(state: &State, index: &'a VectorIndex) -> Self {
+    fn of_index(state: &State, index: &'a Arc<VectorIndex>) -> Self {
         let mut tier = Self {
             index: Some(index),
             ..Self::default()
@@ -63,6 +69,15 @@ impl<'a> Tier<'a> {
             self.live_rows.saturating_mul(100) < index.live_rows.saturating_mul(LIVE_PERCENT_MIN)
         })
     }
+
+    fn has_room_for(&self, rows: u64) -> bool {
+        !self.is_worn() && self.index.is_some_and(|index| rows <= index.room())
+    }
+}
+
+/// The room for appended rows of an index that was trained on `n_vectors`.
+pub fn initial_room(n_vectors: u64) -> u64 {
+    n_vectors.saturating_mul(ROOM_PERCENT) / 100
 }
 
 /// The expected number of live rows among `rows` of a segment.
@@ -121,8 +136,11 @@ fn pick_for(
     tiers.insert(0, new_tier);
     let mut rows_below = 0_u64;
     for (position, tier) in tiers.iter().enumerate() {
-        let is_within_ratio =
-            tier.live_rows <= rows_below.saturating_mul(TIER_RATIO) && position > 0;
+        let ratio = match tier.has_room_for(rows_below) {
+            true => APPEND_RATIO,
+            false => TIER_RATIO,
+        };
+        let is_within_ratio = tier.live_rows <= rows_below.saturating_mul(ratio) && position > 0;
         rows_below += tier.live_rows;
         if (is_within_ratio || tier.is_worn())
             && (sizes.min_rows..=sizes.max_rows).contains(&rows_below)
@@ -142,9 +160,12 @@ fn pick_for(
     inputs.sort_unstable();
     inputs.dedup();
     let replaced = merged_tiers.iter().filter_map(|tier| tier.index);
+    let (largest_tier, other_tiers) = merged_tiers.split_last()?;
+    let other_rows = other_tiers.iter().map(|tier| tier.live_rows).sum();
     Some(IndexJob {
         attribute,
         inputs,
+        base: (largest_tier.index.cloned()).filter(|_| largest_tier.has_room_for(other_rows)),
         replaced: replaced.map(|index| index.key().to_owned()).collect(),
     })
 }
@@ -162,8 +183,17 @@ mod tests {
         max_rows: 50_000,
     };
 
-    /// Rows, deleted rows, and the name of the index, or an empty one.
+    /// Rows, deleted rows, and the name of the index, or an empty one. An index with a capital letter has its initial room.
     type Shape = (u32, u64, &'static str);
+
+    fn named_index(name: &str, rows: u32) -> Arc<VectorIndex> {
+        let mut index = index(name, rows);
+        if name.starts_with(char::is_uppercase) {
+            Arc::make_mut(&mut index).numbers =
+                VectorIndex::numbers_for(rows.into(), initial_room(rows.into()));
+        }
+        index
+    }
 
     fn state(shapes: &[Shape]) -> State {
         let mut schema = NamespaceSchema::default();
@@ -176,7 +206,7 @@ mod tests {
             segment
                 .vector_indexes
                 .extend((!name.is_empty()).then(|| IndexedRows {
-                    index: index(name, *rows),
+                    index: named_index(name, *rows),
                     rows: u64::from(*rows),
                     numbering: RowNumbers::From(0),
                 }));
@@ -189,11 +219,12 @@ mod tests {
         }
     }
 
-    /// The positions of the inputs, then the replaced indexes.
+    /// The positions of the inputs, then the replaced indexes, then `+` and the base.
     fn summary(job: Option<IndexJob>) -> String {
         job.map_or_else(String::new, |job| {
             let inputs: String = job.inputs.iter().map(|id| id.n.to_string()).collect();
-            inputs + &job.replaced.concat()
+            let base = job.base.map(|base| format!("+{}", base.key()));
+            inputs + &job.replaced.concat() + &base.unwrap_or_default()
         })
     }
 
@@ -216,6 +247,31 @@ mod tests {
             let job = pick_build(&state(shapes), |_| SIZES, |_| true);
             assert_eq!(summary(job), expected, "{shapes:?}");
         }
+    }
+
+    #[test]
+    fn rows_are_appended_to_an_index_from_a_twentieth_on_until_its_room_is_used_up() {
+        let cases: [(&[Shape], &str); 8] = [
+            (&[(10_000, 0, "A"), (499, 0, "")], "1"),
+            (&[(10_000, 0, "A"), (500, 0, "")], "01A+A"),
+            (&[(10_000, 0, "A"), (300, 0, "B"), (50, 0, "")], "12B+B"),
+            (&[(10_000, 0, "A"), (450, 0, "B"), (50, 0, "")], "012BA+A"),
+            (&[(10_000, 0, "A"), (15_000, 0, "")], "01A+A"),
+            (&[(10_000, 0, "A"), (15_001, 0, "")], "01A"),
+            (&[(10_000, 2_501, "A"), (500, 0, "")], "01A"),
+            (&[(30_000, 0, "A"), (30_000, 0, "")], "1"),
+        ];
+        for (shapes, expected) in cases {
+            let job = pick_build(&state(shapes), |_| SIZES, |_| true);
+            assert_eq!(summary(job), expected, "{shapes:?}");
+        }
+    }
+
+    #[test]
+    fn deleted_rows_that_an_index_still_numbers_are_no_room() {
+        let mut index = index("a", 1_300);
+        Arc::make_mut(&mut index).live_rows = 1_000;
+        assert_eq!(index.room(), 0);
     }
 
     #[test]

@@ -27,6 +27,8 @@ pub(crate) struct Prefetch {
     vector_filters: Vec<BoundFilter>,
     /// Whether it reads attribute indexes for anything else: to sort, aggregate or search text.
     reads_attributes: bool,
+    /// Whether the bytes before all footers are few enough to fetch for a filter that may be narrow.
+    are_leads_small: bool,
     /// Whether vector indexes cover most rows of those searches.
     is_mostly_indexed: bool,
 }
@@ -57,7 +59,8 @@ impl Prefetch {
     #[must_use]
     pub(crate) fn among(mut self, segments: &[Arc<Segment>]) -> Self {
         let leads = segments.iter().map(|segment| segment.footer.lead);
-        self.reads_attributes &= leads.sum::<u64>() <= GUESSED_BYTES_MAX;
+        self.are_leads_small = leads.sum::<u64>() <= GUESSED_BYTES_MAX;
+        self.reads_attributes &= self.are_leads_small;
         let n_rows: u64 = segments.iter().map(|segment| segment.rows).sum();
         self.is_mostly_indexed = self.vector_attributes.iter().all(|attribute| {
             let unindexed = segments
@@ -78,7 +81,7 @@ impl Prefetch {
         let is_worth_guessing =
             !self.is_mostly_indexed || segment.footer.lead <= GUESSED_BYTES_BESIDE_INDEX_MAX;
         self.reads_attributes
-            || self.vector_filters.iter().any(is_narrow)
+            || (self.are_leads_small && self.vector_filters.iter().any(is_narrow))
             || (is_worth_guessing
                 && attributes.any(|attribute| segment.rows_without_index(*attribute) > 0))
     }

@@ -1,5 +1,6 @@
 //! The stored vector index across segments, compared with exact search. This file holds the fixtures.
 
+mod appends;
 mod builds;
 mod damage;
 mod history;

@@ -343,6 +343,8 @@ impl FlushMetrics {
 pub struct IndexBuildMetrics {
     /// Failed or discarded builds; queries scan the documents instead.
     pub failures_total: IntCounter,
+    /// Builds of a vector index that appended rows to an earlier one.
+    pub appends_total: IntCounter,
     /// Unreadable index files that were rebuilt.
     pub repairs_total: IntCounter,
     /// Rows of segments that got a new index file.
@@ -357,6 +359,10 @@ impl IndexBuildMetrics {
             failures_total: registrar.counter(
                 "elacsym_index_build_failures_total",
                 "Failed or discarded index builds; queries scan the documents instead.",
+            )?,
+            appends_total: registrar.counter(
+                "elacsym_index_build_appends_total",
+                "Builds of a vector index that appended rows to an earlier one, without training it again.",
             )?,
             repairs_total: registrar.counter(
                 "elacsym_index_repairs_total",

@@ -1,6 +1,6 @@
 //! The blocks that leaves consist of: a scan block of 64 entries, then the row of each as a little-endian `u32`.
 
-use crate::rabitq::{BLOCK_ROWS, clear_block, put_scan_code, scan_bytes};
+use crate::rabitq::{BLOCK_ROWS, clear_block, copy_scan_code, put_scan_code, scan_bytes};
 
 const ROWS_BYTES: usize = 4 * BLOCK_ROWS;
 
@@ -23,6 +23,18 @@ pub(super) fn empty_blocks(count: usize, padded_dims: usize) -> Vec<u8> {
 pub(super) fn put_entry(block: &mut [u8], position: usize, code: &[u8], row: u32) {
     let (scan, rows) = block.split_at_mut(block.len() - ROWS_BYTES);
     put_scan_code(code, position, scan);
+    rows.as_chunks_mut().0[position] = row.to_le_bytes();
+}
+
+/// Like [`put_entry`], with the code at `from_position` of another scan block.
+pub(super) fn copy_entry(
+    block: &mut [u8],
+    position: usize,
+    (from, from_position): (&[u8], usize),
+    row: u32,
+) {
+    let (scan, rows) = block.split_at_mut(block.len() - ROWS_BYTES);
+    copy_scan_code(from, from_position, scan, position);
     rows.as_chunks_mut().0[position] = row.to_le_bytes();
 }
 

@@ -5,7 +5,8 @@
 
 use crate::clustering::outliers;
 use crate::rabitq::{
-    BLOCK_ROWS, RowCodeBits, ScanEncoder, clear_block, put_scan_code, scan_bytes, snap,
+    BLOCK_ROWS, RowCodeBits, ScanEncoder, clear_block, decode_point, has_scan_code, put_scan_code,
+    scan_bytes, snap,
 };
 
 /// Centroids as a search ranks them: by squared distance plus a bias.
@@ -25,24 +26,42 @@ pub(super) struct Centroids {
 }
 
 impl Centroids {
-    /// Encodes `points`, `[n, dims]`, and moves them to where their codes decode.
-    pub(super) fn new(
-        points: &mut [f32],
-        dims: usize,
-        bits: RowCodeBits,
-        biases: Vec<f32>,
-    ) -> Self {
-        let (mut mean_codes, mut codes, mut scan) = (Vec::new(), Vec::new(), Vec::new());
-        let (zero, mut scan_code) = (vec![0.0; dims], Vec::new());
+    /// Creates a list without centroids.
+    pub(super) fn empty(dims: usize, bits: RowCodeBits) -> Self {
+        Self {
+            dims,
+            bits,
+            mean_codes: Vec::new(),
+            codes: Vec::new(),
+            scan: Vec::new(),
+            biases: Vec::new(),
+            group_biases: Vec::new(),
+        }
+    }
+
+    /// Encodes `points`, `[n, dims]`, which begin with its own. Those keep their codes; the others are moved to where theirs decode.
+    pub(super) fn extended(&self, points: &mut [f32], biases: Vec<f32>) -> Self {
+        let (dims, bits) = (self.dims, self.bits);
+        let (mut mean_codes, mut codes) = (self.mean_codes.clone(), self.codes.clone());
+        let (zero, mut scan, mut scan_code) = (vec![0.0; dims], Vec::new(), Vec::new());
         let groups = points.chunks_mut(BLOCK_ROWS * dims);
-        for (group, biases) in groups.zip(biases.chunks(BLOCK_ROWS)) {
-            let mut mean = outliers::mean(group, dims);
-            snap(&zero, &mut mean, RowCodeBits::Eight, &mut mean_codes);
+        for (number, (group, biases)) in groups.zip(biases.chunks(BLOCK_ROWS)).enumerate() {
+            let mean = if number < self.groups() {
+                self.group_mean(number)
+            } else {
+                let mut mean = outliers::mean(group, dims);
+                snap(&zero, &mut mean, RowCodeBits::Eight, &mut mean_codes);
+                mean
+            };
             let mut block = vec![0; scan_bytes(BLOCK_ROWS, dims)];
             clear_block(&mut block);
             let mut encoder = ScanEncoder::new(&mean);
             for (position, (point, bias)) in group.chunks_exact_mut(dims).zip(biases).enumerate() {
-                snap(&mean, point, bits, &mut codes);
+                if number * BLOCK_ROWS + position >= self.len() {
+                    snap(&mean, point, bits, &mut codes);
+                } else if !has_scan_code(self.scan_block(number), position) {
+                    continue;
+                }
                 scan_code.clear();
                 encoder.append(&mean, point, *bias, &mut scan_code);
                 put_scan_code(&scan_code, position, &mut block);
@@ -58,6 +77,52 @@ impl Centroids {
             group_biases: group_biases(&biases),
             biases,
         }
+    }
+
+    /// Completes the last group with fillers, so that further centroids get a mean that is near them. A filler repeats a centroid
+    /// of its group, but has no scan code and so is never ranked.
+    pub(super) fn in_whole_groups(&self) -> Self {
+        let mut whole = self.clone();
+        let last_group = self.len() / BLOCK_ROWS * BLOCK_ROWS..self.len();
+        for leaf in last_group
+            .cycle()
+            .take(self.groups() * BLOCK_ROWS - self.len())
+        {
+            whole.codes.extend_from_slice(self.code(leaf));
+            whole.biases.push(self.biases[leaf]);
+        }
+        whole
+    }
+
+    /// The number of centroids that are no fillers.
+    pub(super) fn n_ranked(&self) -> usize {
+        let is_ranked =
+            |leaf: &usize| has_scan_code(self.scan_block(leaf / BLOCK_ROWS), leaf % BLOCK_ROWS);
+        (0..self.len()).filter(is_ranked).count()
+    }
+
+    fn group_mean(&self, group: usize) -> Vec<f32> {
+        let (size, zero) = (
+            RowCodeBits::Eight.row_bytes(self.dims),
+            vec![0.0; self.dims],
+        );
+        let mut mean = zero.clone();
+        decode_point(&zero, &self.mean_codes[group * size..][..size], &mut mean);
+        mean
+    }
+
+    /// Decodes all centroids, `[n, dims]`, and appends `others`.
+    pub(super) fn points_followed_by(&self, others: &[f32]) -> Vec<f32> {
+        let mut points = Vec::with_capacity(self.len() * self.dims + others.len());
+        points.resize(self.len() * self.dims, 0.0);
+        for (number, group) in points.chunks_mut(BLOCK_ROWS * self.dims).enumerate() {
+            let mean = self.group_mean(number);
+            for (point, leaf) in group.chunks_exact_mut(self.dims).zip(number * BLOCK_ROWS..) {
+                decode_point(&mean, self.code(leaf), point);
+            }
+        }
+        points.extend_from_slice(others);
+        points
     }
 
     pub(super) fn len(&self) -> usize {

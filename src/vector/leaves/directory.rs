@@ -10,6 +10,8 @@ use crate::ivf::DEFAULT_MISS_RATE;
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, scaled_to, scan_bytes};
 use crate::types::DistanceMetric;
 
+/// The bias of a leaf, in mean squared distances of its rows: at equal distance, a wide leaf holds fewer near rows.
+pub(super) const SPREAD_BIAS: f32 = 0.6;
 /// The codes that a typical search must scan for its index to count as unselective. A shorter scan is cheap in any case.
 const UNSELECTIVE_CODES_MIN: usize = 40_000;
 
@@ -55,6 +57,16 @@ impl Directory {
         self.range(self.outlier_leaf()).end
     }
 
+    /// The same centroids, with empty leaves.
+    #[must_use]
+    pub fn without_rows(&self) -> Self {
+        Self {
+            rows: 0,
+            first_blocks: vec![0; self.first_blocks.len()],
+            ..self.clone()
+        }
+    }
+
     /// Estimates the leaves that a search probes to pass `neighbours` rows: those that it returns, and the nearer ones that its
     /// filter rejects.
     pub fn typical_probes(&self, neighbours: f64, miss_rate: f64) -> usize {
@@ -75,6 +87,13 @@ impl Directory {
     pub(super) fn entries_per_row(&self) -> f32 {
         let entries = self.first_blocks[self.leaves()] as f32 * BLOCK_ROWS as f32;
         (entries / self.rows.max(1) as f32).clamp(1.0, 4.0)
+    }
+
+    /// The mean squared distance of a leaf's rows from its centroid; `None` for the outliers, and under dot product, whose distances
+    /// are not comparable with it.
+    pub(super) fn spread(&self, leaf: u32) -> Option<f32> {
+        let bias = self.centroids.biases.get(leaf as usize)?;
+        (self.space.metric() != DistanceMetric::DotProduct).then_some(bias / SPREAD_BIAS)
     }
 
     pub(super) fn outlier_leaf(&self) -> u32 {

@@ -12,6 +12,7 @@ mod block;
 mod build;
 mod centroids;
 mod directory;
+mod merge;
 mod probes;
 mod ranking;
 mod search;
@@ -21,4 +22,5 @@ mod tests;
 
 pub use build::{BuildOptions, Builder, Progress};
 pub use directory::Directory;
+pub use merge::LeafMerger;
 pub use search::{JointSearch, Search};

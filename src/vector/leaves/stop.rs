@@ -33,6 +33,11 @@ const MAX_ODDS: f32 = 4.0;
 /// The share of late ones among the rejected rows up to which a search has passed them. At a half, small indexes stop too early.
 const MAX_LATE_REJECTED_SHARE: f32 = 0.25;
 
+/// A query is far from all rows if the squared distance of its nearest is this many times the spread of the leaves around it.
+const FAR_DISTANCE_RATIO: f32 = 3.0;
+/// The least factor on its patience. Its nearest rows lie at the rims of many leaves, which no pilot has shown.
+const FAR_PATIENCE_FACTOR: f32 = 4.0;
+
 /// Maximum leaves of a round, which a caller holds at once.
 const MAX_ROUND_LEAVES: usize = 512;
 /// The leaves that a typical search probes, over its patience, and their growth with the number of neighbours.
@@ -144,6 +149,14 @@ pub(super) fn typical_probes(patience: f32, neighbours: f32) -> f32 {
 pub(super) fn share_factor(share: f32, n_indexes: usize) -> f32 {
     let min_share = MIN_SHARE.max(MIN_PART_OF_EVEN_SHARE / n_indexes as f32);
     share.max(min_share).sqrt().recip()
+}
+
+/// The least factor on the patience, given the squared distance of the k-th nearest row and the spread of the nearest leaves.
+pub(super) fn far_factor(distance: f32, spread: f32) -> f32 {
+    match distance > FAR_DISTANCE_RATIO * spread {
+        true => FAR_PATIENCE_FACTOR,
+        false => 1.0,
+    }
 }
 
 /// The factor on the patience for another number of `neighbours`, which includes the nearer rows that a filter rejects.

@@ -26,7 +26,10 @@ pub use query::{CodeQuery, Estimate, ROUNDING};
 pub use space::Space;
 
 pub(crate) use encode::{add_biases, clear_block};
-pub(crate) use single::{ScanEncoder, put_scan_code, scan_code_bytes, scan_error, snap};
+pub(crate) use single::{
+    ScanEncoder, copy_scan_code, decode_point, has_scan_code, put_scan_code, scan_code_bytes,
+    scan_error, snap,
+};
 pub(crate) use space::scaled_to;
 
 pub use super::kernel::codes::BLOCK_ROWS;

@@ -67,6 +67,32 @@ pub(crate) fn put_scan_code(code: &[u8], row: usize, block: &mut [u8]) {
     row_factors.write(row, factors);
 }
 
+/// Copies a row of one scan block to a row of another.
+pub(crate) fn copy_scan_code(from: &[u8], from_row: usize, to: &mut [u8], to_row: usize) {
+    let (from_planes, from_factors) = from.split_at(from.len() - FACTOR_BYTES);
+    let (to_planes, to_factors) = to.split_at_mut(from_planes.len());
+    let (from_position, to_position) = (plane_position(from_row), plane_position(to_row));
+    let to_planes = to_planes.as_chunks_mut::<BLOCK_ROWS>().0.iter_mut();
+    for (to_plane, from_plane) in to_planes.zip(from_planes.as_chunks::<BLOCK_ROWS>().0) {
+        to_plane[to_position] = from_plane[from_position];
+    }
+    let (adds, halves) = from_factors.split_at(4 * BLOCK_ROWS);
+    let half =
+        |start: usize| u16::from_le_bytes(halves.as_chunks().0[start + half_position(from_row)]);
+    let row_factors = ScanFactors {
+        add: f32::from_le_bytes(adds.as_chunks().0[from_row]),
+        multiply: half(0),
+        error: half(BLOCK_ROWS),
+    };
+    row_factors.write(to_row, to_factors);
+}
+
+/// Whether a row of a scan block is in use.
+pub(crate) fn has_scan_code(block: &[u8], row: usize) -> bool {
+    let adds = block[block.len() - FACTOR_BYTES..].as_chunks().0;
+    f32::from_le_bytes(adds[row]) != f32::INFINITY
+}
+
 /// The `error` factor of a row of a scan block.
 #[inline]
 pub(crate) fn scan_error(block: &[u8], row: usize) -> f32 {
@@ -84,5 +110,11 @@ pub(crate) fn snap(centre: &[f32], point: &mut [f32], bits: RowCodeBits, codes: 
     let add = encoder.dot(point, point) + 2.0 * encoder.dot(point, centre);
     let factors = codes.len() - ROW_FACTOR_BYTES;
     codes[factors..][..4].copy_from_slice(&add.to_le_bytes());
+    point.iter_mut().zip(centre).for_each(|(x, c)| *x += c);
+}
+
+/// Overwrites `point` with the one that [`snap`] has encoded around `centre`.
+pub(crate) fn decode_point(centre: &[f32], code: &[u8], point: &mut [f32]) {
+    decode(code, point);
     point.iter_mut().zip(centre).for_each(|(x, c)| *x += c);
 }

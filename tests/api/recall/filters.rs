@@ -1,98 +1,14 @@
 //! Recall under filters that follow the vectors, so that the rows nearest to a query do not match.
 
 use axum::http::header;
-use elacsym::types::DistanceMetric::EuclideanSquared;
 use elacsym::types::NamespaceName;
-use elacsym::vector::{PreparedQuery, TopK};
 use serde_json::{Value, json};
 
-use super::mixture::Normal;
-use super::{TOP_K, base64};
+use super::base64;
+use super::corpus::{Corpus, TOPICS};
 use crate::referee::setting;
-use crate::rig::{QUERY, Rig, ids};
+use crate::rig::{QUERY, Rig};
 use crate::{DIGEST, app_over, request, send};
-
-const TOPICS: usize = 60;
-
-/// A namespace whose vectors lie in topics: each a Gaussian centre, plus directions of its own, plus noise.
-struct Corpus {
-    rig: Rig,
-    rng: Normal,
-    /// For each topic, its centre and then its directions.
-    shapes: Vec<Vec<Vec<f64>>>,
-    noise: f64,
-    /// The topic and the vector of each row, by id.
-    rows: Vec<(usize, Vec<f32>)>,
-}
-
-impl Corpus {
-    fn new(rig: Rig, dims: usize, n_directions: usize, noise: f64) -> Self {
-        let mut rng = Normal(1);
-        let shape = |_| Vec::from_iter((0..=n_directions).map(|_| rng.vector(&vec![1.0; dims])));
-        Self {
-            shapes: (0..TOPICS).map(shape).collect(),
-            rig,
-            rng,
-            noise,
-            rows: Vec::new(),
-        }
-    }
-
-    fn draw(&mut self, topic: usize) -> Vec<f32> {
-        let (centre, directions) = self.shapes[topic].split_first().expect("a centre");
-        let weights = self.rng.vector(&vec![0.25; directions.len()]);
-        let noise = self.rng.vector(&vec![self.noise; centre.len()]);
-        let component = |dim: usize| {
-            let terms = directions.iter().zip(&weights);
-            let spread: f64 = terms
-                .map(|(direction, weight)| weight * direction[dim])
-                .sum();
-            (centre[dim] + spread + noise[dim]) as f32
-        };
-        (0..centre.len()).map(component).collect()
-    }
-
-    /// Writes a row for each of `topics`, and flushes.
-    async fn add(&mut self, topics: impl Iterator<Item = usize>) {
-        let new_rows: Vec<_> = topics.map(|topic| (topic, self.draw(topic))).collect();
-        for batch in new_rows.chunks(2_000) {
-            let row = |(id, (topic, vector)): (usize, &(usize, Vec<f32>))| json!({"id": id, "topic": topic, "tenant": topic % 15, "vector": base64(vector)});
-            let rows: Value = (self.rows.len()..).zip(batch).map(row).collect();
-            self.rig
-                .write(json!({"upsert_rows": rows, "distance_metric": "euclidean_squared"}))
-                .await;
-            self.rows.extend_from_slice(batch);
-        }
-        self.rig.post("flush").await;
-    }
-
-    /// The recall of a query from each of `topics`, if the rows of the topics that pass `is_match` should be found.
-    async fn recall(
-        &mut self,
-        topics: impl Iterator<Item = usize>,
-        is_match: impl Fn(usize) -> bool,
-        ask: impl AsyncFn(&Rig, Value) -> Value,
-    ) -> f64 {
-        let (mut n_found, mut n_wanted) = (0_u32, 0_u32);
-        for topic in topics {
-            let vector = self.draw(topic);
-            let (exact, mut nearest) = (
-                PreparedQuery::new(EuclideanSquared, &vector),
-                TopK::new(TOP_K),
-            );
-            for (id, (_, row)) in (0..).zip(&self.rows).filter(|(_, row)| is_match(row.0)) {
-                nearest.push(exact.finite_distance(row), id);
-            }
-            let query = json!({"rank_by": ["vector", "ANN", base64(&vector)], "limit": TOP_K});
-            let found = ids(&ask(&self.rig, query).await);
-            for (_, id) in nearest.into_sorted() {
-                n_found += u32::from(found.contains(&id));
-                n_wanted += 1;
-            }
-        }
-        f64::from(n_found) / f64::from(n_wanted)
-    }
-}
 
 async fn query_with(rig: &Rig, mut query: Value, filter: Value) -> Value {
     query["filters"] = filter;

@@ -1,4 +1,4 @@
-//! A kill at each step of the build of a vector index.
+//! A kill at each step of the build of a vector index, and of an append to one.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -23,7 +23,7 @@ const SETTINGS: [&str; 3] = [
     "vector_index.min_rows=64",
     "flush.claim_patience_ms=50",
 ];
-/// With one segment, this merges nothing and builds the index.
+/// With so few segments, this merges nothing and builds the index.
 const BUILD: &str = "compact?if_needed=true";
 /// The claim, the leaves, the directory and the commit.
 const STEPS: [(&str, u32); 4] = [("k1", 1), ("k2", 1), ("k2", 2), ("k3", 1)];
@@ -37,20 +37,39 @@ fn failpoint_at_each_step_of_a_vector_index_build_loses_no_row_and_leaves_no_gar
         for (point, hit) in STEPS {
             scope.spawn(move || {
                 for action in ["die-before", "die-after"] {
-                    kill_and_recover(&format!("{point}={action}@{hit}"));
+                    for is_append in [false, true] {
+                        kill_and_recover(&format!("{point}={action}@{hit}"), is_append);
+                    }
                 }
             });
         }
     });
 }
 
-fn kill_and_recover(order: &str) {
+/// Leaves an index of `ROWS` rows that lie beyond those of the test.
+fn index_far_rows(directory: &TempDir) -> Values {
+    let mut server = Process::start_with(directory.path(), &[], &SETTINGS).serving();
+    let client = Client::new(&server.url, NAMESPACE);
+    let values: Values = (ROWS..2 * ROWS).map(|id| (id, id % 7)).collect();
+    client.upsert(&Vec::from_iter(values.clone()));
+    assert_eq!(client.try_flush().expect("an answer").status, 200);
+    assert_eq!(client.operate(BUILD).expect("an answer").status, 200);
+    server.kill();
+    values
+}
+
+fn kill_and_recover(order: &str, is_append: bool) {
     let directory = TempDir::new().expect("a directory");
+    let mut values = match is_append {
+        true => index_far_rows(&directory),
+        false => Values::new(),
+    };
     let mut armed =
         Process::start_with(directory.path(), &[(VARIABLE, order)], &SETTINGS).serving();
     let client = Client::new(&armed.url, NAMESPACE);
-    let mut values: Values = (0..ROWS).map(|id| (id, id % 7)).collect();
-    client.upsert(&Vec::from_iter(values.clone()));
+    let rows = Vec::from_iter((0..ROWS).map(|id| (id, id % 7)));
+    client.upsert(&rows);
+    values.extend(rows);
     assert_eq!(client.try_flush().expect("an answer").status, 200);
     // The tail replaces and deletes the two nearest rows, which the index will still hold.
     client.upsert(&[(0, 900)]);
@@ -78,7 +97,7 @@ fn kill_and_recover(order: &str) {
     assert!(is_built, "{order}: no index is built after the restart");
     check_search(&client, &values, order);
     restarted.kill();
-    nothing_else_is_left(directory.path(), 1);
+    nothing_else_is_left(directory.path(), 1 + u64::from(is_append));
     assert_eq!(count(&directory.path().join("data"), ".vix"), 2, "{order}");
 }
 
@@ -86,8 +105,10 @@ fn search() -> Value {
     json!({"rank_by": ["vector", "ANN", [0.0, 0.0, 0.5, -1.0]], "limit": LIMIT})
 }
 
+/// Whether an index covers every segment.
 fn searches_index(client: &Client) -> bool {
-    client.explain(&search()).contains("leaves are probed")
+    let plan = client.explain(&search());
+    plan.contains("leaves are probed") && !plan.contains("no clusters")
 }
 
 /// Requires distinct live rows with their current distances, in order. An approximate search may miss a near one.

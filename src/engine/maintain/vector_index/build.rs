@@ -1,35 +1,43 @@
-//! The build of one vector index under a claim: numbers the rows, feeds their vectors to the builder, uploads and commits.
+//! The build of one vector index under a claim: feeds vectors to the builder, uploads and commits.
+//!
+//! It trains an index on all rows, or appends the new ones to the largest index that it replaces.
 
 use std::sync::Arc;
 
 use futures::TryStreamExt;
 
-use super::files::{IndexFiles, NO_NUMBER};
+use super::files::{IndexFiles, WrittenIndex, discarded_error};
+use super::leaf_merge::LeafMerge;
+use super::members::{Member, count_vectors, split_off_indexed};
 use crate::boxed;
-use crate::error::{Error, Result};
-use crate::filter::RowMask;
+use crate::error::Result;
 use crate::format::vector_index::DirectoryWriter;
 use crate::lsm::vector_index::{BuiltVectorIndex, IndexMember};
-use crate::lsm::vector_policy::{IndexJob, live_share};
+use crate::lsm::vector_policy::{IndexJob, initial_room, live_share};
 use crate::lsm::{Entry, IndexedRows, LoadJob, Segment, State, VectorIndex};
 use crate::maintain::commit::commit_claimed;
 use crate::namespace::{Namespace, View, with_segment_context};
 use crate::runtime::shutdown::Shutdown;
-use crate::segment::{SegmentReader, VectorPiece};
+use crate::segment::{VectorIndexReader, VectorPiece};
 use crate::store::cache::{Purpose, ScanShare};
-use crate::types::{AttrId, AttributeType, NamespaceSchema, ObjectRef, WalSeq};
+use crate::types::{AttrId, AttributeType, NamespaceSchema, WalSeq};
 use crate::vector::ivf::build::SerialExecutor;
 use crate::vector::leaves::{BuildOptions, Builder, Progress};
 
-/// A segment's share of the index.
-struct Member {
-    reader: SegmentReader,
-    /// The number of each row; `NO_NUMBER` for one that another index covers.
-    row_numbers: Vec<u32>,
-    /// The numbered rows that are not deleted.
-    live_rows: RowMask,
-    /// The number of those that have a vector.
-    n_vectors: usize,
+/// The work of a build.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct BuildWork {
+    /// The live rows that it indexed from their vectors.
+    pub(super) rows: u64,
+    pub(super) is_append: bool,
+}
+
+/// An index with appended rows.
+struct GrownIndex {
+    written: WrittenIndex,
+    n_vectors: u64,
+    /// The room that is left.
+    room: u64,
 }
 
 /// A build in progress.
@@ -37,11 +45,10 @@ struct Build<'a> {
     namespace: &'a Namespace,
     claim: WalSeq,
     attribute: AttrId,
-    members: Vec<Arc<Member>>,
     files: IndexFiles<'a>,
 }
 
-/// Builds and commits an index, unless `stop` is triggered first. Returns the resulting state, and the live rows that it covers.
+/// Builds and commits an index, unless `stop` is triggered first. Returns the resulting state.
 #[boxed]
 pub(super) async fn build_claimed(
     namespace: &Arc<Namespace>,
@@ -49,13 +56,12 @@ pub(super) async fn build_claimed(
     view: &View,
     job: &IndexJob,
     stop: &Shutdown,
-) -> Result<(Arc<State>, u64)> {
-    let built_index = tokio::select! {
+) -> Result<(Arc<State>, BuildWork)> {
+    let (built_index, work) = tokio::select! {
         biased;
         () = stop.triggered() => Err(discarded_error(namespace, "the server is shutting down")),
-        built_index = build(namespace, claim, view, job) => built_index,
+        outcome = build(namespace, claim, view, job) => outcome,
     }?;
-    let live_rows = built_index.index.live_rows;
     match commit_claimed(
         namespace,
         claim,
@@ -66,7 +72,7 @@ pub(super) async fn build_claimed(
     )
     .await?
     {
-        Ok(state) => Ok((state, live_rows)),
+        Ok(state) => Ok((state, work)),
         Err(reason) => Err(discarded_error(namespace, reason)),
     }
 }
@@ -76,12 +82,23 @@ async fn build(
     claim: WalSeq,
     view: &View,
     job: &IndexJob,
-) -> Result<BuiltVectorIndex> {
+) -> Result<(BuiltVectorIndex, BuildWork)> {
     let segments = job.inputs.iter().map(|id| view.state.segment(*id).cloned());
     let segments: Option<Vec<Arc<Segment>>> = segments.collect();
     let segments = segments.ok_or_else(|| discarded_error(namespace, "a segment is gone"))?;
     let files = IndexFiles::new(namespace, claim);
-    build_over(namespace, claim, &view.state.schema, &segments, job, files).await
+    let is_base = |reader: &&VectorIndexReader| job.base.as_deref() == Some(reader.index());
+    let base = view.vector_indexes.iter().find(is_base);
+    build_over(
+        namespace,
+        claim,
+        &view.state.schema,
+        &segments,
+        job,
+        base,
+        files,
+    )
+    .await
 }
 
 /// Builds an index of `attribute` over the segments of a distributed load, and lists it in them. Their ids must differ.
@@ -96,11 +113,21 @@ pub(crate) async fn index_unpublished(
         attribute,
         inputs: segments.iter().map(|segment| segment.id).collect(),
         replaced: Vec::new(),
+        base: None,
     };
     // Other workers, and earlier attempts of this one, number their files under the same claim.
     let first_number = namespace.shared.entropy.next_u128() as u32 / 2;
     let files = IndexFiles::new(namespace, load.claim).starting_at(first_number);
-    let built = build_over(namespace, load.claim, &load.schema, segments, &job, files).await?;
+    let (built, _) = build_over(
+        namespace,
+        load.claim,
+        &load.schema,
+        segments,
+        &job,
+        None,
+        files,
+    )
+    .await?;
     for member in built.members {
         if let Some(segment) = segments
             .iter_mut()
@@ -123,23 +150,22 @@ async fn build_over(
     schema: &NamespaceSchema,
     segments: &[Arc<Segment>],
     job: &IndexJob,
+    base: Option<&VectorIndexReader>,
     files: IndexFiles<'_>,
-) -> Result<BuiltVectorIndex> {
+) -> Result<(BuiltVectorIndex, BuildWork)> {
     let kind = schema.by_id(job.attribute).map(|attribute| attribute.kind);
     let (Some(AttributeType::Vector { dims, .. }), Some(metric)) = (kind, schema.metric) else {
         return Err(discarded_error(namespace, "its attribute is gone"));
     };
     let (mut members, mut n_numbers) = (Vec::new(), 0);
     for segment in segments {
-        members.push(Arc::new(
-            open_member(namespace, segment, job, &mut n_numbers).await?,
-        ));
+        members.push(Member::open(namespace, segment, job, &mut n_numbers).await?);
     }
+    let n_vectors = count_vectors(&members);
     let options = BuildOptions {
         metric,
         dims: dims as usize,
-        // No more than there are numbers.
-        rows: members.iter().map(|member| member.n_vectors as u32).sum(),
+        rows: n_vectors,
         seed: claim.0,
         memory_bytes: namespace.shared.options.vector_index.build_memory(),
     };
@@ -147,16 +173,26 @@ async fn build_over(
         namespace,
         claim,
         attribute: job.attribute,
-        members,
         files,
     };
-    let (directory, leaves) = build.write_index(options).await?;
+    let appended = match base.filter(|_| n_vectors > 0) {
+        Some(base) => build.append_unless_damaged(base, &members, options).await?,
+        None => None,
+    };
+    let n_appended = appended.as_ref().map(|appended| appended.n_vectors);
+    let (written, room) = match appended {
+        Some(appended) => (appended.written, appended.room),
+        None => (
+            build.train(&members, options).await?,
+            initial_room(n_vectors.into()),
+        ),
+    };
     let (mut index_members, mut live_rows, mut estimated_rows) = (Vec::new(), 0, 0);
-    for (id, member) in job.inputs.iter().zip(&build.members) {
+    for (id, member) in job.inputs.iter().zip(&members) {
         live_rows += member.live_rows.count() as u64;
         if let Some((rows, numbering)) = build
             .files
-            .store_numbers(member.row_numbers.clone())
+            .store_numbers(member.row_numbers.to_vec())
             .await?
         {
             estimated_rows += live_share(member.reader.segment(), rows);
@@ -167,93 +203,42 @@ async fn build_over(
             });
         }
     }
-    Ok(BuiltVectorIndex {
+    // The policy compares its estimates with this, and must not take a new index for a worn one.
+    let live_rows = live_rows.min(estimated_rows);
+    let built = BuiltVectorIndex {
         index: Arc::new(VectorIndex {
             attribute: job.attribute,
-            numbers: n_numbers,
-            // The policy compares its estimates with this, and must not take a new index for a worn one.
-            live_rows: live_rows.min(estimated_rows),
-            directory,
-            leaves,
+            numbers: VectorIndex::numbers_for(live_rows, room).max(n_numbers),
+            live_rows,
+            directory: written.directory,
+            leaves: written.leaves,
         }),
         members: index_members,
         replaced: job.replaced.clone(),
-    })
-}
-
-/// Numbers the rows of a segment that no remaining index covers, from `next_number` on.
-///
-/// Committed deletions hold in every state that will have the index, so their rows need no entry. Deletions in the tail do not.
-async fn open_member(
-    namespace: &Namespace,
-    segment: &Arc<Segment>,
-    job: &IndexJob,
-    next_number: &mut u32,
-) -> Result<Member> {
-    let (shared, attribute) = (&namespace.shared, job.attribute);
-    // A segment's row count fits in a u32.
-    let n_rows = segment.rows as u32;
-    let mut covered_rows = RowMask::all(n_rows as usize);
-    for indexed in &segment.vector_indexes {
-        let is_replaced = job.replaced.iter().any(|key| key == indexed.index.key());
-        if indexed.index.attribute == attribute && !is_replaced {
-            let other_rows = shared
-                .index_storage()
-                .member_rows(indexed, segment.rows)
-                .await?;
-            other_rows.for_each(n_rows, |entry| covered_rows.set(entry.row as usize, false));
-        }
-    }
-    let first_number = *next_number;
-    *next_number = first_number
-        .checked_add(covered_rows.count() as u32)
-        .ok_or_else(|| discarded_error(namespace, "its segments have more than 2^32 rows"))?;
-    let reader = shared.reader(segment).in_background();
-    let in_segment = |error| with_segment_context(error, segment);
-    let deleted_rows = namespace
-        .read_deletions(segment)
-        .await
-        .map_err(in_segment)?;
-    let footer = reader.footer().await.map_err(in_segment)?;
-    let number_rows = move || {
-        let mut row_numbers = vec![NO_NUMBER; n_rows as usize];
-        for (row, row_number) in covered_rows.iter().zip(first_number..) {
-            row_numbers[row] = row_number;
-        }
-        let mut live_rows = covered_rows;
-        deleted_rows
-            .iter()
-            .for_each(|row| live_rows.set(row as usize, false));
-        let pages = footer.vector_pages(attribute);
-        let has_vector =
-            |row: &usize| pages.is_some_and(|pages| pages.value_of(*row as u32).is_some());
-        let n_vectors = live_rows.iter().filter(has_vector).count();
-        Member {
-            reader,
-            row_numbers,
-            live_rows,
-            n_vectors,
-        }
     };
-    shared.compute.run_background(number_rows).await
+    let work = BuildWork {
+        rows: n_appended.unwrap_or(live_rows),
+        is_append: n_appended.is_some(),
+    };
+    Ok((built, work))
 }
 
 impl Build<'_> {
-    /// Runs the builder's passes. Returns the uploaded directory and leaves.
-    async fn write_index(&mut self, options: BuildOptions) -> Result<(ObjectRef, Vec<ObjectRef>)> {
+    /// Writes a new index of all rows.
+    async fn train(
+        &mut self,
+        members: &[Arc<Member>],
+        options: BuildOptions,
+    ) -> Result<WrittenIndex> {
         let (mut writer, mut leaves) = (DirectoryWriter::default(), Vec::new());
         if options.rows == 0 {
-            return Ok((self.files.upload(writer.finish(None)).await?, leaves));
+            let directory = self.files.upload(writer.finish(None)).await?;
+            return Ok(WrittenIndex { directory, leaves });
         }
         let mut builder = Builder::new(options);
         loop {
-            for member in &self.members {
-                let outcome = self.push_member(builder, member, options.dims).await;
-                builder = outcome
-                    .map_err(|error| with_segment_context(error, member.reader.segment()))?;
-            }
-            let end_pass = move || {
-                let (run, progress) = builder.end_pass();
+            let (run, progress) = self.run_pass(builder, members, options.dims).await?;
+            let add_run = move || {
                 if let Some(directory) = progress.directory() {
                     writer.add_leaves(directory, &run);
                 }
@@ -264,7 +249,7 @@ impl Build<'_> {
                 .namespace
                 .shared
                 .compute
-                .run_background(end_pass)
+                .run_background(add_run)
                 .await?;
             if !run.is_empty() {
                 leaves.push(self.files.upload(run).await?);
@@ -272,11 +257,95 @@ impl Build<'_> {
             match progress {
                 Progress::NextPass(next_builder) => builder = next_builder,
                 Progress::Done(directory) => {
-                    let bytes = writer.finish(Some(&directory));
-                    return Ok((self.files.upload(bytes).await?, leaves));
+                    let directory = self.files.upload(writer.finish(Some(&directory))).await?;
+                    return Ok(WrittenIndex { directory, leaves });
                 }
             }
         }
+    }
+
+    /// Writes the index of `base` with the other rows appended; `None` if it has no vectors, or cannot be read.
+    async fn append_unless_damaged(
+        &mut self,
+        base: &VectorIndexReader,
+        members: &[Arc<Member>],
+        options: BuildOptions,
+    ) -> Result<Option<GrownIndex>> {
+        match self.append(base, members, options).await {
+            Err(error) if base.is_damaged_by(&error) => {
+                self.namespace.shared.report_damage(&error);
+                Ok(None)
+            }
+            outcome => outcome,
+        }
+    }
+
+    #[boxed]
+    async fn append(
+        &mut self,
+        base: &VectorIndexReader,
+        members: &[Arc<Member>],
+        options: BuildOptions,
+    ) -> Result<Option<GrownIndex>> {
+        let Some(base_leaves) = base.open().await?.leaves else {
+            return Ok(None);
+        };
+        let (new_members, new_numbers) =
+            split_off_indexed(self.namespace, members, base.index()).await?;
+        let (directory, rows) = (
+            Arc::clone(base_leaves.directory()),
+            count_vectors(&new_members),
+        );
+        let mut merge = LeafMerge::new(
+            self.namespace,
+            base_leaves,
+            new_numbers,
+            options.memory_bytes,
+        );
+        let mut progress = match rows {
+            0 => Progress::Done(Box::new(directory.without_rows())),
+            _ => Progress::NextPass(Builder::appending_to(
+                directory,
+                BuildOptions { rows, ..options },
+            )),
+        };
+        let mut run = Vec::new();
+        loop {
+            if let Some(directory) = progress.directory() {
+                merge = merge.add_run(directory, run, &mut self.files).await?;
+            }
+            match progress {
+                Progress::NextPass(builder) => {
+                    (run, progress) = self.run_pass(builder, &new_members, options.dims).await?;
+                }
+                Progress::Done(directory) => {
+                    let written = merge
+                        .finish(*directory, options.rows, &mut self.files)
+                        .await?;
+                    return Ok(Some(GrownIndex {
+                        written,
+                        n_vectors: rows.into(),
+                        room: base.index().room().saturating_sub(rows.into()),
+                    }));
+                }
+            }
+        }
+    }
+
+    /// Runs one pass of the builder. Returns the leaves that it wrote.
+    async fn run_pass(
+        &self,
+        mut builder: Builder,
+        members: &[Arc<Member>],
+        dims: usize,
+    ) -> Result<(Vec<u8>, Progress)> {
+        for member in members.iter().filter(|member| member.n_vectors > 0) {
+            let outcome = self.push_member(builder, member, dims).await;
+            builder =
+                outcome.map_err(|error| with_segment_context(error, member.reader.segment()))?;
+        }
+        let compute = &self.namespace.shared.compute;
+        compute.run_background(move || builder.end_pass()).await
     }
 
     /// Pushes the vectors of a member, one short job for each window so that flushes get their turn.
@@ -309,35 +378,4 @@ impl Build<'_> {
         }
         Ok(builder)
     }
-}
-
-impl Member {
-    /// The numbers and the vectors of the live rows on some pages.
-    fn extract(&self, pieces: &[VectorPiece], dims: usize) -> (Vec<u32>, Vec<f32>) {
-        let (mut row_numbers, mut vectors) = (Vec::new(), Vec::new());
-        for piece in pieces {
-            let page_vectors = piece.vectors();
-            vectors.reserve(page_vectors.len());
-            for row in piece
-                .rows()
-                .filter(|row| self.live_rows.contains(*row as usize))
-            {
-                let vector = piece
-                    .at(row)
-                    .and_then(|position| page_vectors.get(position * dims..(position + 1) * dims));
-                if let Some(vector) = vector {
-                    row_numbers.push(self.row_numbers[row as usize]);
-                    vectors.extend_from_slice(vector);
-                }
-            }
-        }
-        (row_numbers, vectors)
-    }
-}
-
-fn discarded_error(namespace: &Namespace, reason: &str) -> Error {
-    Error::unavailable(format!(
-        "vector index build of namespace `{}` was discarded: {reason}",
-        namespace.name
-    ))
 }

@@ -15,6 +15,12 @@ use crate::types::{ObjectRef, WalSeq};
 /// The entry of a table by row for a row that has no number in the index.
 pub(super) const NO_NUMBER: u32 = u32::MAX;
 
+/// The uploaded files of an index.
+pub(super) struct WrittenIndex {
+    pub(super) directory: ObjectRef,
+    pub(super) leaves: Vec<ObjectRef>,
+}
+
 /// The files that one claim uploads.
 pub(super) struct IndexFiles<'a> {
     namespace: &'a Namespace,
@@ -96,4 +102,12 @@ impl<'a> IndexFiles<'a> {
         };
         Ok(Some((n_numbered as u64, numbering)))
     }
+}
+
+/// The error of a build that cannot be committed.
+pub(super) fn discarded_error(namespace: &Namespace, reason: &str) -> Error {
+    Error::unavailable(format!(
+        "vector index build of namespace `{}` was discarded: {reason}",
+        namespace.name
+    ))
 }

@@ -1,6 +1,6 @@
 //! Vector indexes across segments: builds them in the background, and drops damaged and obsolete ones.
 //!
-//! Owns: when this node builds (`mod.rs`), the build (`build.rs`), the rows that a merge moves (`moved_rows.rs`). Must not know:
+//! Owns: when this node builds (`mod.rs`), the build (`build.rs`, with `members.rs` and `leaf_merge.rs`), the rows that a merge moves (`moved_rows.rs`). Must not know:
 //! which rows are worth an index (`lsm::vector_policy`), what leaves hold.
 //!
 //! The steps are claim, read the vectors several times, upload, commit. The claim reserves the segments like that of a merge, so
@@ -8,13 +8,15 @@
 
 mod build;
 mod files;
+mod leaf_merge;
+mod members;
 mod moved_rows;
 
 use std::sync::Arc;
 
 use futures::FutureExt;
 
-use self::build::build_claimed;
+use self::build::{BuildWork, build_claimed};
 use super::claims::abort_claim;
 use super::collect::consider_collection;
 use super::commit::commit_with;
@@ -207,23 +209,25 @@ async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<b
         return Ok(false);
     };
     let (claim, began_ms) = (running_claim.seq, shared.clock.monotonic_ms());
-    let (state, rows) = match build_claimed(namespace, claim, &view, &job, stop).await {
-        Ok(outcome) => outcome,
-        Err(error) => {
-            exclude_unreadable(namespace, &error, &view);
-            consider_repair(namespace, &error);
-            abort_claim(namespace, ClaimKind::Compact, claim).await;
-            consider_collection(namespace);
-            return Err(error);
-        }
-    };
+    let (state, BuildWork { rows, is_append }) =
+        match build_claimed(namespace, claim, &view, &job, stop).await {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                exclude_unreadable(namespace, &error, &view);
+                consider_repair(namespace, &error);
+                abort_claim(namespace, ClaimKind::Compact, claim).await;
+                consider_collection(namespace);
+                return Err(error);
+            }
+        };
     put_manifest(namespace, &state).await;
     consider_collection(namespace);
     let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
     let metrics = &shared.metrics.index_build;
     metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
     metrics.rows_total.inc_by(rows);
-    tracing::info!(namespace = %namespace.name, rows, elapsed_ms, "vector index built");
+    metrics.appends_total.inc_by(is_append.into());
+    tracing::info!(namespace = %namespace.name, rows, is_append, elapsed_ms, "vector index built");
     Ok(true)
 }
 

@@ -9,7 +9,7 @@ use crate::query::{BoundQuery, BoundRank, BoundTotals};
 use crate::read::bind::BoundSubquery;
 use crate::read::fetch;
 use crate::read::scan::filter::is_sparse;
-use crate::read::vector::plan::Strategy;
+use crate::read::vector::plan::{CodesPlace, SearchSizes, Strategy};
 use crate::segment::{VECTOR_WINDOW_BYTES, is_id_leaf};
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork, cluster_count};
@@ -349,23 +349,31 @@ impl<'a> SegmentModel<'a> {
             }
         };
         let mut work = SearchWork::default();
-        let has_resident_codes =
-            has_index && self.trace.is_warm() && reader.resident_codes(attr).is_whole();
-        let strategy = has_index.then(|| {
-            Strategy::for_sizes(
-                n_clusters,
-                n_probes,
-                matching as usize,
-                k as usize,
-                has_resident_codes,
-            )
-        });
+        let place = match has_index && self.trace.is_warm() {
+            true => CodesPlace::of(reader, attr),
+            false => CodesPlace::store_of(reader),
+        };
+        let sizes = SearchSizes {
+            n_rows: self.rows as usize,
+            n_clusters,
+            n_probes,
+            scan_code_bytes: self.trace.layout.bytes(scan),
+        };
+        let strategy =
+            has_index.then(|| Strategy::for_sizes(sizes, matching as usize, k as usize, place));
         if has_index {
             let centroids = self.trace.region_reads(Region::Centroids(attr));
             self.trace.read(Stage::Directory, Unit::Pieces, centroids);
         }
         let compared_rows = match strategy {
             None | Some(Strategy::ExactScan) => matching,
+            Some(Strategy::ScanCodes) => {
+                (work.clusters, work.codes) = (n_clusters as u64, self.rows as u64);
+                let reads = self.trace.region_reads(scan);
+                self.trace.read(Stage::Ranking, Unit::Pieces, reads);
+                let share = (matching / self.rows).powf(0.25) * matching / total_matching;
+                ((INDEX_RERANK_ROWS + INDEX_RERANK_FACTOR * k) * share).min(matching)
+            }
             Some(strategy) => {
                 let (n_probed, n_scored) = match strategy {
                     Strategy::CodesByRow => (matching.min(n_clusters as f64), matching),
@@ -375,7 +383,7 @@ impl<'a> SegmentModel<'a> {
                     ),
                 };
                 (work.clusters, work.codes) = (n_probed as u64, n_scored as u64);
-                if !has_resident_codes {
+                if place != CodesPlace::Memory {
                     let piece = |region| {
                         (self.trace.layout.bytes(region) as f64 / n_clusters as f64)
                             .max(CODE_PIECE_BYTES / 2.0)

@@ -16,8 +16,6 @@ const ENTRIES_PER_ROW: f64 = 2.5;
 const PROBES_EXPONENT: f64 = 0.5;
 /// Probed leaves that share a request, as they lie close together.
 const LEAVES_PER_REQUEST: f64 = 2.0;
-/// Leaves that are looked up in the cache.
-const SAMPLED_LEAVES: usize = 64;
 
 /// The reads of the indexes that a request probes.
 #[derive(Debug, Default)]
@@ -69,15 +67,7 @@ impl IndexReads {
         let absent_share = match leaves.filter(|_| !self.is_cold) {
             None => 1.0,
             Some(_) if reader.resident_leaves().is_some() => 0.0,
-            Some(leaves) => {
-                let step = (n_leaves as usize).div_ceil(SAMPLED_LEAVES);
-                let sample = (0..n_leaves as u32).step_by(step);
-                let n_absent = sample
-                    .clone()
-                    .filter(|leaf| !leaves.is_cached(*leaf))
-                    .count();
-                n_absent as f64 / sample.count() as f64
-            }
+            Some(leaves) => leaves.absent_share(),
         };
         let all_bytes: u64 = index.leaves.iter().map(|file| file.bytes).sum();
         let leaf_bytes = (all_bytes as f64 / n_leaves).max(1.0);

@@ -16,7 +16,7 @@ use crate::read::scan::prune::prune_segments;
 use crate::read::scan::selectivity::count_matches;
 use crate::read::source::{Part, Source};
 use crate::read::vector::inputs::NearestQuery;
-use crate::read::vector::plan::{Strategy, VectorPlan, usable_indexes};
+use crate::read::vector::plan::{CodesPlace, Strategy, VectorPlan, usable_indexes};
 use crate::types::WalSeq;
 
 /// Maximum segments that a plan lists individually.
@@ -223,21 +223,21 @@ async fn describe_vector_search(
         .reader
         .clusters(nearest.attribute, nearest.metric)
         .await;
-    let has_resident_codes = part.reader.resident_codes(nearest.attribute).is_whole();
+    let place = CodesPlace::of(&part.reader, nearest.attribute);
     let strategy = match part.or_fall_back(clusters)?.flatten() {
         None => "no clusters: its vectors are compared".to_owned(),
-        Some(index) => {
-            match Strategy::choose(&index, n_rows - n_indexed, nearest.k, has_resident_codes) {
-                Strategy::ExactScan => "so few rows that their vectors are compared".to_owned(),
-                Strategy::CodesByRow => "so few rows that the code of each is looked up".to_owned(),
-                Strategy::ProbeClusters => format!(
-                    "{} of {} clusters are probed if all rows match",
-                    (index.clusters)
-                        .clusters_near(nearest.k as f64, part.miss_rate(nearest.attribute)),
-                    index.clusters.len()
-                ),
+        Some(index) => match Strategy::choose(&index, n_rows - n_indexed, nearest.k, place) {
+            Strategy::ExactScan => "so few rows that their vectors are compared".to_owned(),
+            Strategy::CodesByRow => "so few rows that the code of each is looked up".to_owned(),
+            Strategy::ScanCodes => {
+                "so few rows that all short codes are scanned for them".to_owned()
             }
-        }
+            Strategy::ProbeClusters => format!(
+                "{} of {} clusters are probed if all rows match",
+                (index.clusters).clusters_near(nearest.k as f64, part.miss_rate(nearest.attribute)),
+                index.clusters.len()
+            ),
+        },
     };
     Ok(match n_indexed {
         0 => format!("; {strategy}"),

@@ -16,7 +16,9 @@ use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{CandidateRow, DeferredRanges, Part, Source, find_part};
 use crate::read::warmup::WarmupJob;
-use crate::segment::{Addresses, Leaves, OpenVectorIndex, ResidentLeaves, resident_leaf_bytes_max};
+use crate::segment::{
+    Addresses, Leaves, OpenVectorIndex, ResidentLeaves, VectorIndexReader, resident_leaf_bytes_max,
+};
 use crate::store::cache::Admission;
 use crate::telemetry::Span;
 use crate::vector::leaves::JointSearch;
@@ -53,8 +55,6 @@ struct ScannedIndex {
     addresses: Arc<Addresses>,
     /// The matching rows of each member; `None` for a pruned one.
     filters: Vec<Option<MemberFilter>>,
-    /// Whether every row of the leaves is still in a segment and matches, so that none needs its address.
-    matches_all: bool,
     typical_probes: usize,
     read_ahead_bytes_max: u64,
     scanned_bytes: u64,
@@ -76,10 +76,6 @@ impl MemberFilter {
             rows: (mask.count() < mask.len()).then(|| Arc::clone(mask)),
             deferred_ranges: part.deferred_ranges.clone(),
         }
-    }
-
-    fn matches_all(&self) -> bool {
-        self.rows.is_none() && self.deferred_ranges.is_none()
     }
 
     #[inline]
@@ -187,6 +183,20 @@ pub(super) async fn search(
         .filter_map(locate)
         .collect();
     span.scope(pin!(rerank(parts, candidates, nearest))).await
+}
+
+/// Counts a search that has scanned the segments' codes for want of an index's leaves, so that a few of them have these loaded.
+pub(super) fn record_spared_search(
+    reader: &VectorIndexReader,
+    part: &Part,
+    nearest: NearestQuery<'_>,
+) {
+    if reader.leaf_bytes() <= resident_leaf_bytes_max(part.reader.cache(), nearest.is_share)
+        && let Some(load) = reader.record_leaf_reads(reader.scan_code_bytes())
+    {
+        part.warmup
+            .schedule(WarmupJob::Leaves(reader.clone(), load));
+    }
 }
 
 /// Fetches the leaves that a search will probe into the cache, while its filter is still being evaluated. Skips an index whose
@@ -309,18 +319,14 @@ impl ScannedIndex {
         miss_rate: f64,
     ) -> Self {
         let members = index.reader.members().iter();
-        let filters: Vec<_> = (members.clone())
+        let filters = members
             .map(|member| find_part(parts, member.position).map(MemberFilter::new))
             .collect();
-        let n_covered: u64 = members.map(|member| member.indexed.rows).sum();
         Self {
             leaves: Arc::clone(leaves),
             resident_leaves: index.reader.resident_leaves(),
             pending_leaves: BTreeMap::new(),
             addresses: Arc::clone(&index.addresses),
-            matches_all: n_covered == u64::from(index.reader.index().numbers)
-                && (filters.iter())
-                    .all(|filter| filter.as_ref().is_some_and(MemberFilter::matches_all)),
             filters,
             typical_probes: probe.typical_probes(leaves.directory(), miss_rate),
             read_ahead_bytes_max: read_ahead_bytes_max(probe),
@@ -355,11 +361,10 @@ impl ScannedIndex {
     fn scan(&mut self, search: &mut JointSearch, position: usize, round: &[u32]) {
         let (directory, round_bytes) = (self.leaves.directory(), self.leaves.total_bytes(round));
         let is_match = |row_number| {
-            self.matches_all
-                || self.addresses.get(row_number).is_some_and(|(member, row)| {
-                    let filter = self.filters[member].as_ref();
-                    filter.is_some_and(|filter| filter.matches(row))
-                })
+            self.addresses.get(row_number).is_some_and(|(member, row)| {
+                let filter = self.filters[member].as_ref();
+                filter.is_some_and(|filter| filter.matches(row))
+            })
         };
         if let Some(resident_leaves) = &self.resident_leaves {
             let leaf_bytes = |leaf| resident_leaves.get(directory.range(leaf));

@@ -1,12 +1,14 @@
 //! The plan of a nearest-neighbour search in segments, which the search runs, `explain_query` prints and the estimate prices. Pure.
 //!
 //! Matching rows are found in the vector indexes that span segments. Those that no index covers, and the few that a narrow filter
-//! leaves, are found in each segment by itself.
+//! leaves, are found in each segment by itself. So are those of a wider filter, while the leaves would have to be fetched.
 
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
 use crate::format::segment::VectorClusters;
 use crate::namespace::PROBED_SELECTIVITY_DIVISOR;
-use crate::segment::VectorIndexReader;
+use crate::segment::{SegmentReader, VectorIndexReader};
+use crate::store::StoreKind;
+use crate::types::AttrId;
 use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
 use crate::vector::leaves::Directory;
 
@@ -16,11 +18,22 @@ const CODED_MATCHES_PER_RESULT: usize = 4;
 const DEPTH_EXPONENT: f64 = 0.25;
 /// The least depth of an index. The stop rule probes about so much of it even if it yields no near row.
 const DEPTH_MIN: f64 = 0.5;
+/// If fewer than one row in this many match, fetching the scan codes of all rows is cheaper than fetching their nearest leaves or
+/// clusters. It also takes one round trip, wherever the matches lie.
+const SCANNED_SELECTIVITY_DIVISOR: usize = 9;
+/// Maximum bytes of scan codes that are fetched in one round trip.
+pub(super) const SCANNED_BYTES_MAX: u64 = 48 << 20;
+/// Probing a cluster fetches its row codes too, and so this many times the bytes.
+const PROBE_BYTES_FACTOR: usize = 4;
+/// The cost of a request to a remote store, in bytes.
+const REQUEST_BYTES: u64 = 64 << 10;
 
 /// The vector indexes to probe, and the rows that they spare the segments.
 #[derive(Debug, Default)]
 pub(in crate::read) struct VectorPlan {
     pub(in crate::read) probes: Vec<IndexProbe>,
+    /// The positions of the indexes that would be probed if their leaves were at hand.
+    pub(super) cold_indexes: Vec<usize>,
     /// For each segment, its matching rows in the probed indexes.
     indexed_matches: Vec<usize>,
 }
@@ -78,6 +91,13 @@ impl VectorPlan {
             {
                 continue;
             }
+            if ((matching * SCANNED_SELECTIVITY_DIVISOR) as u64) < rows
+                && reader.scan_code_bytes() <= SCANNED_BYTES_MAX
+                && reader.is_cold()
+            {
+                plan.cold_indexes.push(index);
+                continue;
+            }
             probed.push((index, rows, matching));
             (total_rows, total_matching) = (total_rows + rows, total_matching + matching);
             for (member, count) in reader.members().iter().zip(counts) {
@@ -127,35 +147,88 @@ pub(in crate::read) enum Strategy {
     CodesByRow,
     /// Scan the codes of the clusters near the query.
     ProbeClusters,
+    /// Scan the 1-bit codes of all rows, and no finer ones: a quarter of the bytes, for more candidates.
+    ScanCodes,
+}
+
+/// The place from which a search would read the codes of a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::read) enum CodesPlace {
+    Memory,
+    LocalStore,
+    RemoteStore,
+}
+
+impl CodesPlace {
+    /// The place of an attribute's codes now.
+    pub(in crate::read) fn of(reader: &SegmentReader, attribute: AttrId) -> Self {
+        match reader.resident_codes(attribute).is_whole() {
+            true => Self::Memory,
+            false => Self::store_of(reader),
+        }
+    }
+
+    /// Their place while they are not resident.
+    pub(in crate::read) fn store_of(reader: &SegmentReader) -> Self {
+        match reader.bucket().kind() {
+            StoreKind::Http => Self::RemoteStore,
+            _ => Self::LocalStore,
+        }
+    }
+}
+
+/// The sizes that decide the strategy of one search in a segment.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::read) struct SearchSizes {
+    pub(in crate::read) n_rows: usize,
+    pub(in crate::read) n_clusters: usize,
+    /// The clusters that it would probe.
+    pub(in crate::read) n_probes: usize,
+    pub(in crate::read) scan_code_bytes: u64,
 }
 
 impl Strategy {
     /// Chooses the strategy for finding the `k` nearest of `matching` rows.
     pub(in crate::read) fn choose(
-        clusters: &VectorClusters,
+        vector_clusters: &VectorClusters,
         matching: usize,
         k: usize,
-        has_resident_codes: bool,
+        place: CodesPlace,
     ) -> Self {
-        let clusters = &clusters.clusters;
-        let n_probes = clusters.clusters_near_matching(k, matching, DEFAULT_MISS_RATE);
-        Self::for_sizes(clusters.len(), n_probes, matching, k, has_resident_codes)
+        let (clusters, [scan_codes, _]) = (&vector_clusters.clusters, vector_clusters.codes());
+        let sizes = SearchSizes {
+            n_rows: clusters.rows(),
+            n_clusters: clusters.len(),
+            n_probes: clusters.clusters_near_matching(k, matching, DEFAULT_MISS_RATE),
+            scan_code_bytes: scan_codes.end - scan_codes.start,
+        };
+        Self::for_sizes(sizes, matching, k, place)
     }
 
-    /// Like [`Self::choose`], for a segment of `n_clusters` of which a search would probe `n_probes`.
+    /// Like [`Self::choose`], for a segment whose clusters need not be open.
     pub(in crate::read) fn for_sizes(
-        n_clusters: usize,
-        n_probes: usize,
+        sizes: SearchSizes,
         matching: usize,
         k: usize,
-        has_resident_codes: bool,
+        place: CodesPlace,
     ) -> Self {
-        if !Clusters::is_few_for(n_probes, matching, k) {
+        let is_probed = !Clusters::is_few_for(sizes.n_probes, matching, k);
+        if place == CodesPlace::RemoteStore
+            && matching * SCANNED_SELECTIVITY_DIVISOR < sizes.n_rows
+            && (!is_probed || PROBE_BYTES_FACTOR * sizes.n_probes >= sizes.n_clusters)
+        {
+            let are_vectors_cheaper = matching as u64 * REQUEST_BYTES <= sizes.scan_code_bytes;
+            return match (are_vectors_cheaper || matching <= k) && matching <= ROWS_LOOKED_UP_MAX {
+                true => Self::ExactScan,
+                false => Self::ScanCodes,
+            };
+        }
+        if is_probed {
             return Self::ProbeClusters;
         }
         // Fetching the codes of scattered rows takes about as many requests as fetching their vectors.
-        let is_few = matching <= k.max(2 * n_clusters).min(ROWS_LOOKED_UP_MAX);
-        if is_few && !(has_resident_codes && codes_spare_reads(matching, k)) {
+        let is_few = matching <= k.max(2 * sizes.n_clusters).min(ROWS_LOOKED_UP_MAX);
+        if is_few && !(place == CodesPlace::Memory && codes_spare_reads(matching, k)) {
             Self::ExactScan
         } else {
             Self::CodesByRow
@@ -172,12 +245,40 @@ pub(super) fn codes_spare_reads(matching: usize, k: usize) -> bool {
 mod tests {
     use super::*;
 
+    fn strategy(matching: usize, n_probes: usize, place: CodesPlace) -> Strategy {
+        let sizes = SearchSizes {
+            n_rows: 256_000,
+            n_clusters: 1_000,
+            n_probes,
+            scan_code_bytes: 12 << 20,
+        };
+        Strategy::for_sizes(sizes, matching, 10, place)
+    }
+
     #[test]
     fn selective_filter_scores_matches_by_row_codes_once_codes_are_resident() {
-        let strategy =
-            |matching, is_resident| Strategy::for_sizes(1_000, 1_000, matching, 10, is_resident);
-        assert_eq!(strategy(250, false), Strategy::ExactScan);
-        assert_eq!(strategy(250, true), Strategy::CodesByRow);
-        assert_eq!(strategy(20, true), Strategy::ExactScan);
+        assert_eq!(
+            strategy(250, 1_000, CodesPlace::LocalStore),
+            Strategy::ExactScan
+        );
+        assert_eq!(
+            strategy(250, 1_000, CodesPlace::Memory),
+            Strategy::CodesByRow
+        );
+        assert_eq!(strategy(20, 1_000, CodesPlace::Memory), Strategy::ExactScan);
+    }
+
+    #[test]
+    fn selective_filter_on_a_remote_store_fetches_a_few_vectors_or_the_scan_codes() {
+        for (matching, n_probes, expected) in [
+            (100, 1_000, Strategy::ExactScan),
+            (250, 1_000, Strategy::ScanCodes),
+            (28_000, 250, Strategy::ScanCodes),
+            (28_000, 249, Strategy::ProbeClusters),
+            (29_000, 500, Strategy::ProbeClusters),
+        ] {
+            let found = strategy(matching, n_probes, CodesPlace::RemoteStore);
+            assert_eq!(found, expected, "{matching} rows, {n_probes} probes");
+        }
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::future::{try_join, try_join_all};
+use futures::future::{join_all, try_join, try_join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::filter::filter_part;
 use super::inputs::NearestQuery;
-use super::plan::{VectorPlan, usable_indexes};
+use super::plan::{SCANNED_BYTES_MAX, VectorPlan, usable_indexes};
 use super::{leaves, segments};
 use crate::error::Result;
 use crate::filter::{BoundFilter, Verdict};
@@ -17,7 +17,7 @@ use crate::query::bind::BoundQuery;
 use crate::read::scan::filter::matching_part;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{Part, Source, divide_cache_budget, find_part};
-use crate::segment::{OpenVectorIndex, VectorIndexReader};
+use crate::segment::{OpenVectorIndex, SegmentReader, VectorIndexReader};
 
 /// Finds the nearest rows in segments. A damaged vector index is left out, and reported for repair.
 ///
@@ -33,6 +33,9 @@ pub(in crate::read) async fn scan(
     }
     let readers = usable_indexes(&source.vector_indexes, nearest);
     let may_defer = !readers.is_empty();
+    let is_filtered = |(_, verdict): &&(Part, Verdict)| *verdict != Verdict::Always;
+    let filtered_segments = parts.iter().filter(is_filtered);
+    let filtered_segments = Vec::from_iter(filtered_segments.map(|(part, _)| part.reader.clone()));
     let is_filter_done = AtomicBool::new(false);
     let filter_parts = async {
         let parts = apply_filter(parts, query, may_defer).await;
@@ -45,7 +48,14 @@ pub(in crate::read) async fn scan(
             && !is_filter_done.load(Ordering::Relaxed)
             && indexes.iter().any(|index| index.reader.is_remote())
         {
-            Box::pin(prefetch_leaves(source, &indexes, filter, nearest)).await;
+            Box::pin(prefetch(
+                source,
+                &indexes,
+                &filtered_segments,
+                filter,
+                nearest,
+            ))
+            .await;
         }
         Ok(indexes)
     };
@@ -85,10 +95,12 @@ async fn search_intact(
     }
 }
 
-/// Fetches the leaves that the search would probe if the filter matched as many rows as the statistics suggest.
-async fn prefetch_leaves(
+/// Fetches the leaves that the search would probe if the filter matched as many rows as the statistics suggest, or else the
+/// centroids of the segments.
+async fn prefetch(
     source: &Source,
     indexes: &[OpenVectorIndex],
+    segments: &[SegmentReader],
     filter: &BoundFilter,
     nearest: NearestQuery<'_>,
 ) {
@@ -97,7 +109,23 @@ async fn prefetch_leaves(
         let selectivity = predicted_selectivity(source.segments[position].segment(), filter);
         (selectivity * source.live_masks[position].count() as f64) as usize
     });
-    leaves::prefetch(source, indexes, &plan.probes, nearest).await;
+    if !plan.probes.is_empty() {
+        return leaves::prefetch(source, indexes, &plan.probes, nearest).await;
+    }
+    // Statistics cannot tell a large tenant from a small one, and with many centroids a wrong guess is dear.
+    if readers
+        .iter()
+        .map(|reader| reader.scan_code_bytes())
+        .sum::<u64>()
+        <= SCANNED_BYTES_MAX
+    {
+        // The search meets the same error, and works around it.
+        let mut openings = Vec::new();
+        for reader in segments {
+            openings.push(reader.clusters(nearest.attribute, nearest.metric));
+        }
+        drop(join_all(openings).await);
+    }
 }
 
 /// Narrows each segment to its matching rows, preserving order. Only a vector index can test deferred ranges cheaply.
@@ -178,6 +206,11 @@ async fn run_plan(
             (share * n_covered as f64) as usize
         })
     });
+    if let Some(part) = parts.first() {
+        for index in &plan.cold_indexes {
+            leaves::record_spared_search(readers[*index], part, nearest);
+        }
+    }
     let remaining_parts: Vec<Part> = parts
         .iter()
         .filter_map(|part| without_probed_rows(part, &plan, indexes))

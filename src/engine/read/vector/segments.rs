@@ -8,7 +8,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::exact::compare_part;
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
-use super::plan::{Strategy, codes_spare_reads};
+use super::plan::{CodesPlace, SCANNED_BYTES_MAX, Strategy, codes_spare_reads};
 use super::rerank::rerank;
 use crate::boxed;
 use crate::error::Result;
@@ -76,10 +76,16 @@ pub(super) async fn search(
             part.reader.resident_codes(nearest.attribute),
             part.live_mask.count(),
         );
+        let place = match codes.is_whole() {
+            true => CodesPlace::Memory,
+            false => CodesPlace::store_of(&part.reader),
+        };
+        let strategy = Strategy::choose(&clusters, matching, nearest.k, place);
         let segment = ClusteredPart {
-            strategy: Strategy::choose(&clusters, matching, nearest.k, codes.is_whole()),
+            strategy,
             skips_row_codes: is_beside_index
-                && part.reader.bucket().kind() == StoreKind::Http
+                && strategy == Strategy::ProbeClusters
+                && place == CodesPlace::RemoteStore
                 && codes.is_untouched()
                 && clusters.codes_bytes() >= SKIPPED_CODES_BYTES_MIN,
             part: part.clone(),
@@ -239,12 +245,30 @@ async fn search_by_codes(
                 .map_err(|error| with_segment_context(error, segment.part.reader.segment()))?;
         }
     }
-    while let Some(probes) = search.clusters() {
+    let scanned_segments = (0..)
+        .zip(indexed.iter())
+        .filter(|(_, segment)| segment.strategy == Strategy::ScanCodes);
+    let mut scans: Vec<ClusterProbe> = scanned_segments
+        .flat_map(|(index, _)| search.all_clusters(index))
+        .collect();
+    let max_bytes = match scans.is_empty() {
+        true => FETCHED_CODES_BYTES_MAX,
+        false => SCANNED_BYTES_MAX,
+    };
+    loop {
+        let mut probes = search.clusters().unwrap_or_default();
+        probes.append(&mut scans);
+        if probes.is_empty() {
+            break;
+        }
         let mut sizes = Vec::with_capacity(probes.len());
         for probe in &probes {
             let (segment, cluster) = (&indexed[probe.index as usize], probe.cluster as usize);
             let scan_bytes = length(&segment.clusters.scan_codes(cluster));
-            let all_bytes = scan_bytes + length(&segment.clusters.row_codes(cluster));
+            let all_bytes = match segment.strategy {
+                Strategy::ScanCodes => scan_bytes,
+                _ => scan_bytes + length(&segment.clusters.row_codes(cluster)),
+            };
             read_bytes[probe.index as usize] += all_bytes;
             sizes.push(match segment.codes.is_whole() {
                 true => scan_bytes,
@@ -253,7 +277,7 @@ async fn search_by_codes(
         }
         let (mut probes, mut sizes) = (&probes[..], &sizes[..]);
         while !probes.is_empty() {
-            let (batch, later_probes) = probes.split_at(batch_length(sizes));
+            let (batch, later_probes) = probes.split_at(batch_length(sizes, max_bytes));
             search = probe_clusters(indexed, search, batch).await?;
             (probes, sizes) = (later_probes, &sizes[batch.len()..]);
         }
@@ -324,7 +348,7 @@ async fn score_rows(
     let read_bytes = sizes.iter().sum();
     let (mut later_slots, mut members, mut sizes) = (&row_slots[..], &members[..], &sizes[..]);
     while !members.is_empty() {
-        let (batch, later_members) = members.split_at(batch_length(sizes));
+        let (batch, later_members) = members.split_at(batch_length(sizes, FETCHED_CODES_BYTES_MAX));
         (members, sizes) = (later_members, &sizes[batch.len()..]);
         let cluster_numbers: Vec<usize> = batch.iter().map(|(cluster, _)| *cluster).collect();
         let cluster_codes = reader.row_codes(clusters, &cluster_numbers).await?;
@@ -340,11 +364,11 @@ async fn score_rows(
 }
 
 /// The number of clusters to fetch together, given the sizes of their codes; at least one.
-fn batch_length(sizes: &[u64]) -> usize {
+fn batch_length(sizes: &[u64], max_bytes: u64) -> usize {
     let mut n_bytes = 0;
     let fits = |size: &&u64| {
         n_bytes += **size;
-        n_bytes <= FETCHED_CODES_BYTES_MAX
+        n_bytes <= max_bytes
     };
     sizes.iter().take_while(fits).count().max(1)
 }
@@ -415,8 +439,10 @@ async fn fetch(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Result<Vec
                 return Ok(Vec::new());
             }
             let reader = &segment.part.reader;
+            let with_row_codes =
+                segment.strategy != Strategy::ScanCodes && !segment.skips_row_codes;
             let codes = reader
-                .cluster_codes(&segment.clusters, &clusters, !segment.skips_row_codes)
+                .cluster_codes(&segment.clusters, &clusters, with_row_codes)
                 .await;
             codes.map_err(|error| with_segment_context(error, reader.segment()))
         });

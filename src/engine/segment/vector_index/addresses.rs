@@ -11,11 +11,19 @@ const NO_POSITION: u32 = u32::MAX;
 pub enum MemberRows {
     /// All rows, numbered consecutively from this number.
     From(u32),
-    /// The rows of a row map.
+    /// The rows of a row map, ascending by number.
     Listed(Vec<NumberedRow>),
 }
 
 impl MemberRows {
+    /// The number after its highest, in a segment of `n_rows` rows.
+    pub fn end(&self, n_rows: u32) -> u32 {
+        match self {
+            Self::From(first_number) => first_number + n_rows,
+            Self::Listed(rows) => rows.last().map_or(0, |row| row.number + 1),
+        }
+    }
+
     /// Calls `visit` with each covered row of a segment of `n_rows` rows.
     pub fn for_each(&self, n_rows: u32, visit: impl FnMut(NumberedRow)) {
         match self {
@@ -50,11 +58,13 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// Combines the members of an index of `n_numbers`, each given with the row count of its segment.
-    pub(super) fn new(n_numbers: u32, members: &[(MemberRows, u32)]) -> Self {
+    /// Combines the members of an index, each given with the row count of its segment.
+    pub(super) fn new(members: &[(MemberRows, u32)]) -> Self {
         let is_listed = |(rows, _): &(MemberRows, u32)| matches!(rows, MemberRows::Listed(_));
         let has_table = members.iter().any(is_listed);
-        let mut positions = vec![NO_POSITION; if has_table { n_numbers as usize } else { 0 }];
+        let ends = members.iter().map(|(rows, n_rows)| rows.end(*n_rows));
+        let n_numbers = ends.max().filter(|_| has_table).unwrap_or(0);
+        let mut positions = vec![NO_POSITION; n_numbers as usize];
         let (mut spans, mut covered_rows, mut end) = (Vec::new(), Vec::new(), 0);
         for (member, (rows, n_rows)) in members.iter().enumerate() {
             let start = match rows {
@@ -142,10 +152,10 @@ mod tests {
         (expected[4], expected[7], expected[8]) = (Some((1, 0)), Some((0, 0)), Some((0, 1)));
         let all_addresses =
             |addresses: &Addresses| Vec::from_iter((0..11).map(|n| addresses.get(n)));
-        assert_eq!(all_addresses(&Addresses::new(10, &members)), expected);
+        assert_eq!(all_addresses(&Addresses::new(&members)), expected);
         members.push((MemberRows::Listed(entries.to_vec()), 4));
         (expected[1], expected[3]) = (Some((2, 2)), Some((2, 0)));
-        let addresses = Addresses::new(10, &members);
+        let addresses = Addresses::new(&members);
         assert_eq!(all_addresses(&addresses), expected);
         let mask = RowMask::first(3, 4);
         assert_eq!(addresses.count_covered(2, &mask), 2);

@@ -21,6 +21,8 @@ pub const REMOTE_GAP_BYTES: u64 = 48 << 10;
 /// Bytes per read, and reads in flight, when all leaves are read; few, to leave permits for queries.
 const RUN_BYTES: u64 = 4 << 20;
 const RUN_CONCURRENCY: usize = 4;
+/// Leaves that are looked up to tell how many are cached.
+const SAMPLED_LEAVES: usize = 64;
 
 /// The directory of an index, and access to its leaves.
 #[derive(Debug)]
@@ -93,6 +95,16 @@ impl Leaves {
             self.cache
                 .holds(&self.files[location.file], &location.range)
         })
+    }
+
+    /// Estimates the share of the leaves that neither memory nor disk holds.
+    pub fn absent_share(&self) -> f64 {
+        let n_leaves = self.directory().leaves();
+        // Leaves are numbered by `u32`.
+        let sample = (0..n_leaves as u32).step_by(n_leaves.div_ceil(SAMPLED_LEAVES));
+        let sample = sample.filter(|leaf| !self.directory().range(*leaf).is_empty());
+        let absent_leaves = sample.clone().filter(|leaf| !self.is_cached(*leaf));
+        absent_leaves.count() as f64 / sample.count().max(1) as f64
     }
 
     /// Whether reading a leaf takes a round trip over the network.

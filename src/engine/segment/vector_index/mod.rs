@@ -27,6 +27,9 @@ use crate::types::{AttrId, AttributeType, DistanceMetric, ObjectRef};
 pub use self::addresses::{Addresses, MemberRows};
 pub use self::leaves::{Leaves, REMOTE_GAP_BYTES, ResidentLeaves};
 
+/// Bytes of a scan code beside its signs: factors, the row number and padding.
+const SCAN_CODE_EXTRA_BYTES: u64 = 16;
+
 /// The means to read the files of vector indexes.
 #[derive(Debug, Clone)]
 pub struct IndexStorage {
@@ -190,6 +193,20 @@ impl VectorIndexReader {
         self.0.storage.bucket.kind() == StoreKind::Http && self.resident_leaves().is_none()
     }
 
+    /// Whether a search would fetch most of its leaves over the network.
+    pub fn is_cold(&self) -> bool {
+        let is_mostly_absent = |directory: Arc<CachedDirectory>| {
+            let leaves = directory.0.as_ref();
+            leaves.is_some_and(|leaves| leaves.absent_share() > 0.5)
+        };
+        self.is_remote() && self.cached_directory().is_none_or(is_mostly_absent)
+    }
+
+    /// Estimates the size of the scan codes that its segments have for its rows.
+    pub fn scan_code_bytes(&self) -> u64 {
+        self.0.index.live_rows * (self.0.dims as u64 / 8 + SCAN_CODE_EXTRA_BYTES)
+    }
+
     /// Whether an error reports one of its files as corrupt or missing.
     pub fn is_damaged_by(&self, error: &Error) -> bool {
         let mut files = self
@@ -315,7 +332,7 @@ impl VectorIndexReader {
         if let Some(cached_addresses) = self.cached_addresses() {
             return Ok(cached_addresses);
         }
-        let (storage, n_numbers) = (&self.0.storage, self.0.index.numbers);
+        let storage = &self.0.storage;
         let mut reads = Vec::new();
         for member in self.members() {
             reads.push(storage.member_rows(&member.indexed, member.n_rows));
@@ -324,7 +341,7 @@ impl VectorIndexReader {
         // A segment's row count fits in a u32.
         let row_counts = self.members().iter().map(|member| member.n_rows as u32);
         let members: Vec<(MemberRows, u32)> = member_rows.into_iter().zip(row_counts).collect();
-        let combine = move || Arc::new(Addresses::new(n_numbers, &members));
+        let combine = move || Arc::new(Addresses::new(&members));
         let addresses = storage.compute.run(combine).await?;
         let (key, n_bytes) = (&self.0.addresses_key, addresses.memory_bytes());
         storage

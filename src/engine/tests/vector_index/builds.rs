@@ -74,20 +74,20 @@ async fn vector_index_survives_compactions_until_enough_new_rows_replace_it() {
     assert_matches_exact(&engine, "mixed").await;
     assert_finds_each(&engine, &ids, "mixed").await;
 
-    // Together with those, enough for an index, but less than a tenth of the first.
-    add_segment(&engine, ROWS..ROWS + 90).await;
+    // Together with those, enough for an index, but less than a twentieth of the first.
+    add_segment(&engine, ROWS..ROWS + 45).await;
     build(&engine).await;
     let tiered_state = state(&engine).await;
     let indexes = tiered_state.vector_indexes();
     assert_eq!(indexes.len(), 2);
     assert_eq!(indexes[0].key(), first_key);
-    assert_eq!(indexes[1].live_rows, 150);
-    let ids = [ids, vec![ROWS, ROWS + 89]].concat();
+    assert_eq!(indexes[1].live_rows, 105);
+    let ids = [ids, vec![ROWS, ROWS + 44]].concat();
     let cold_engine = server(&bucket, 2, manual());
     assert_matches_exact(&cold_engine, "two indexes").await;
     assert_finds_each(&cold_engine, &ids, "two indexes").await;
 
-    add_segment(&engine, ROWS + 90..ROWS + 390).await;
+    add_segment(&engine, ROWS + 45..ROWS + 390).await;
     build(&engine).await;
     let rebuilt_state = state(&engine).await;
     assert!(!index_keys(&tiered_state).contains(&sole_index_key(&rebuilt_state)));
@@ -158,7 +158,7 @@ async fn new_vector_index_is_not_due_again_when_deletes_in_its_segment_are_uneve
     add_segment(&engine, 0..2_000).await;
     add_segment(&engine, 2_000..ROWS).await;
     build(&engine).await;
-    add_segment(&engine, ROWS..ROWS + 230).await;
+    add_segment(&engine, ROWS..ROWS + 115).await;
     merge(&engine).await;
     assert_eq!(state(&engine).await.segments[1].vector_indexes.len(), 2);
     write(&engine, delete(&Vec::from_iter(2_000..2_300))).await;

@@ -220,7 +220,7 @@ async fn new_range_filters_get_sorted_columns_and_still_match_exact_search() {
 async fn leaves_of_several_indexes_are_resident_together_or_not_at_all() {
     let bucket = memory();
     let writer = indexed(&bucket, ROWS).await;
-    add_segment(&writer, ROWS..ROWS + 200).await;
+    add_segment(&writer, ROWS..ROWS + 110).await;
     build(&writer).await;
     let state = state(&writer).await;
     let files = state

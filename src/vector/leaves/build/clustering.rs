@@ -1,10 +1,14 @@
 //! The centroids while they are trained: seeded from a sample, then moved to the means of their rows.
 
+use std::sync::Arc;
+
+use super::bias;
 use super::order::order;
 use crate::clustering::kmeans::{self, Lloyd, chosen_rows};
 use crate::clustering::rng::SplitMix64;
 use crate::kernel::distance_squared;
 use crate::leaves::centroids::Centroids;
+use crate::leaves::directory::Directory;
 use crate::leaves::ranking::{Probe, Ranking, Stage};
 use crate::rabitq::{CodeQuery, RowCodeBits};
 
@@ -18,20 +22,46 @@ const SPREAD_BIAS: f32 = 0.3;
 /// The squared error of 4-bit centroids, relative to the spread of the leaves, above which they get 8 bits.
 const MAX_ERROR_SHARE: f64 = 0.05;
 
-/// Centroids in their order of storage.
+/// The centroids of an index that rows are appended to. They stay where they are, since its entries are coded around them.
+#[derive(Debug)]
+pub(super) struct FixedCentroids {
+    pub(super) directory: Arc<Directory>,
+    /// The centroids of that directory, in whole groups.
+    centroids: Centroids,
+    /// The mean squared distance of the rows of each.
+    pub(super) spreads: Vec<f32>,
+}
+
+impl FixedCentroids {
+    pub(super) fn new(directory: Arc<Directory>) -> Self {
+        let centroids = directory.centroids.in_whole_groups();
+        Self {
+            spreads: bias::spreads(&directory.space, directory.query_norm, &centroids),
+            centroids,
+            directory,
+        }
+    }
+}
+
+/// Centroids in their order of storage: the fixed ones, if any, then those that are trained.
 #[derive(Debug)]
 pub(super) struct Clustering {
     pub(super) dims: usize,
-    /// The centroids before quantization, `[n, dims]`.
-    means: Vec<f32>,
-    /// The centroids as their codes decode, `[n, dims]`.
+    pub(super) fixed: Option<FixedCentroids>,
+    /// All centroids as their codes decode, `[n, dims]`.
     points: Vec<f32>,
     centroids: Centroids,
 }
 
 impl Clustering {
     /// Trains about `count` centroids on a sample, `[n, dims]`: first parents, then the children of each.
-    pub(super) fn seed(sample: Vec<f32>, dims: usize, count: usize, seed: u64) -> Self {
+    pub(super) fn seed(
+        sample: Vec<f32>,
+        dims: usize,
+        count: usize,
+        seed: u64,
+        fixed: Option<FixedCentroids>,
+    ) -> Self {
         let (n_rows, n_parents) = (sample.len() / dims, count.isqrt());
         let max_copied_rows = (n_rows / 4).max(ROWS_PER_PARENT);
         let copy_rows = |rows: &[u32], count: usize| {
@@ -68,48 +98,55 @@ impl Clustering {
             );
         }
         drop(sample);
-        Self::new(means, dims)
+        Self::new(means, dims, fixed)
     }
 
     /// Orders and quantizes centroids.
-    fn new(unordered: Means, dims: usize) -> Self {
+    fn new(unordered: Means, dims: usize, fixed: Option<FixedCentroids>) -> Self {
         let Means { vectors, spreads } = unordered;
+        let none = Centroids::empty(dims, RowCodeBits::Four);
+        let base = fixed.as_ref().map_or(&none, |fixed| &fixed.centroids);
         let order = order(&vectors, dims);
         let means = chosen_rows(&vectors, dims, &order)
             .collect::<Vec<_>>()
             .concat();
-        let biases: Vec<f32> = order
-            .iter()
-            .map(|leaf| SPREAD_BIAS * spreads[*leaf as usize])
+        drop(vectors);
+        let fixed_spreads = fixed.iter().flat_map(|fixed| &fixed.spreads);
+        let biases: Vec<f32> = fixed_spreads
+            .chain(order.iter().map(|leaf| &spreads[*leaf as usize]))
+            .map(|spread| SPREAD_BIAS * spread)
             .collect();
-        let mut points = vectors;
-        points.copy_from_slice(&means);
-        let mut centroids = Centroids::new(&mut points, dims, RowCodeBits::Four, biases.clone());
-        let pairs = means.chunks_exact(dims).zip(points.chunks_exact(dims));
-        let error: f64 = pairs
-            .map(|(mean, point)| f64::from(distance_squared(mean, point)))
-            .sum();
-        if error > MAX_ERROR_SHARE * spreads.into_iter().map(f64::from).sum::<f64>() {
-            points.copy_from_slice(&means);
-            centroids = Centroids::new(&mut points, dims, RowCodeBits::Eight, biases);
+        let mut points = base.points_followed_by(&means);
+        let mut centroids = base.extended(&mut points, biases.clone());
+        if fixed.is_none() {
+            let pairs = means.chunks_exact(dims).zip(points.chunks_exact(dims));
+            let error: f64 = pairs
+                .map(|(mean, point)| f64::from(distance_squared(mean, point)))
+                .sum();
+            if error > MAX_ERROR_SHARE * spreads.into_iter().map(f64::from).sum::<f64>() {
+                points.copy_from_slice(&means);
+                centroids =
+                    Centroids::empty(dims, RowCodeBits::Eight).extended(&mut points, biases);
+            }
         }
         Self {
             dims,
-            means,
+            fixed,
             points,
             centroids,
         }
     }
 
-    /// Moves each centroid to the mean of its rows, and drops those without any.
-    pub(super) fn recentre(self, sums: Sums) -> Self {
+    /// Moves each trained centroid to the mean of its rows, and drops those with fewer than `min_rows`.
+    pub(super) fn recentre(mut self, sums: Sums, min_rows: u32) -> Self {
         if sums.spreads.iter().all(|spread| spread.rows == 0) {
             return self;
         }
-        let (dims, mut means) = (self.dims, Means::default());
-        sums.append_means(&self.points, &mut means);
+        let (dims, mut means, fixed) = (self.dims, Means::default(), self.fixed.take());
+        let n_fixed = fixed.as_ref().map_or(0, |fixed| fixed.spreads.len());
+        sums.append_means(&self.points, n_fixed, min_rows, &mut means);
         drop(self);
-        Self::new(means, dims)
+        Self::new(means, dims, fixed)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -138,12 +175,7 @@ impl Clustering {
 
     /// Encodes the same points with other biases.
     pub(super) fn with_biases(&self, biases: Vec<f32>) -> Centroids {
-        Centroids::new(
-            &mut self.means.clone(),
-            self.dims,
-            self.centroids.bits,
-            biases,
-        )
+        self.centroids.extended(&mut self.points.clone(), biases)
     }
 }
 
@@ -160,7 +192,7 @@ fn train_children(rows: &[f32], dims: usize, count: usize, seed: u64, means: &mu
         let centroid = &children.centroids[*child as usize * dims..][..dims];
         sums.add(*child, row, distance_squared(row, centroid));
     }
-    sums.append_means(&children.centroids, means);
+    sums.append_means(&children.centroids, 0, 1, means);
 }
 
 /// The means of clusters.
@@ -216,12 +248,14 @@ impl Sums {
         self.spreads[leaf as usize].add(distance);
     }
 
-    /// Appends the mean of each of the `centroids` that has rows.
-    fn append_means(self, centroids: &[f32], means: &mut Means) {
-        means.vectors.reserve(self.vectors.len());
+    /// Appends the mean of each of the `centroids` from `first` on that has `min_rows`, which is at least 1.
+    fn append_means(self, centroids: &[f32], first: usize, min_rows: u32, means: &mut Means) {
+        means
+            .vectors
+            .reserve(self.vectors.len() - first * self.dims);
         let sums = self.vectors.chunks_exact(self.dims).zip(&self.spreads);
-        for ((sum, spread), centroid) in sums.zip(centroids.chunks_exact(self.dims)) {
-            if spread.rows > 0 {
+        for ((sum, spread), centroid) in sums.zip(centroids.chunks_exact(self.dims)).skip(first) {
+            if spread.rows >= min_rows {
                 let start = means.vectors.len();
                 means
                     .vectors

@@ -4,6 +4,7 @@
 //! [`Builder`], then the files of its passes: `model.rs`, `plan.rs` and `encode.rs`.
 
 mod assign;
+mod bias;
 mod calibrate;
 mod clustering;
 mod encode;
@@ -13,6 +14,8 @@ mod order;
 mod pilots;
 mod plan;
 mod spills;
+
+use std::sync::Arc;
 
 use self::clustering::Sums;
 use self::encode::LeafWriter;
@@ -88,11 +91,25 @@ impl Builder {
     /// # Panics
     /// If there are no rows or no dimensions.
     pub fn new(options: BuildOptions) -> Self {
+        Self::start(options, None)
+    }
+
+    /// Starts a build of rows that are to join an index of the same metric and dimensions, through a [`LeafMerger`](super::LeafMerger).
+    ///
+    /// Its leaves keep their numbers and their centroids, and more are added where the new rows are unlike its own.
+    ///
+    /// # Panics
+    /// If there are no rows or no dimensions.
+    pub fn appending_to(base: Arc<Directory>, options: BuildOptions) -> Self {
+        Self::start(options, Some(base))
+    }
+
+    fn start(options: BuildOptions, base: Option<Arc<Directory>>) -> Self {
         assert!(
             options.rows > 0 && options.dims > 0,
             "an index has rows and dimensions"
         );
-        Self::at_pass(options, Pass::Sample(Sample::new(options)))
+        Self::at_pass(options, Pass::Sample(Sample::new(options, base)))
     }
 
     fn at_pass(options: BuildOptions, pass: Pass) -> Self {
@@ -161,7 +178,7 @@ impl Builder {
         let (leaves, next_pass) = match *self.pass {
             Pass::Sample(sample) => (Vec::new(), after_refinements(sample.into_model(), 0)),
             Pass::Refine(mut model, sums, n_refinements) => {
-                model.clustering = model.clustering.recentre(sums);
+                model.clustering = model.clustering.recentre(sums, model.min_leaf_rows);
                 (Vec::new(), after_refinements(model, n_refinements + 1))
             }
             Pass::Assign(model, planner) => {

@@ -1,13 +1,15 @@
 //! The first passes of a build: a sample yields the space and first centroids, and the rows then refine these.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-use super::clustering::{Clustering, Sums};
+use super::clustering::{Clustering, FixedCentroids, Sums};
 use super::options::BuildOptions;
 use crate::clustering::outliers;
 use crate::clustering::rng::SplitMix64;
 use crate::ivf::build::{RangeExecutor, space};
 use crate::kernel::norm_squared;
+use crate::leaves::directory::Directory;
 use crate::leaves::ranking::Stage;
 use crate::rabitq::Space;
 
@@ -20,6 +22,9 @@ const PILOT_SAMPLE_DIVISOR: usize = 8;
 /// Groups of centroids that are scanned for a row, in square roots of their number, and leaves that are then scored.
 const GROUPS_PER_ROOT: usize = 2;
 const SCORED_LEAVES: usize = 12;
+/// A centroid that is added to an index must win this share of the rows that it was trained for. Where the index has
+/// similar rows, its own centroids win most of them.
+const MIN_WON_SHARE: f32 = 0.25;
 
 /// All that is learned from the rows before they are assigned.
 #[derive(Debug)]
@@ -30,11 +35,18 @@ pub(super) struct Model {
     max_norm_squared: f32,
     /// The number of rows for each one that refines the centroids.
     refinement_stride: usize,
+    /// The refining rows that a trained centroid needs.
+    pub(super) min_leaf_rows: u32,
     /// The rows that serve as pilot queries: the ordinal and the vector of each, by ordinal.
     pub(super) pilots: Vec<(u32, Vec<f32>)>,
 }
 
 impl Model {
+    /// The index that the rows are appended to, if any.
+    pub(super) fn base(&self) -> Option<&Directory> {
+        Some(&self.clustering.fixed.as_ref()?.directory)
+    }
+
     pub(super) fn is_outlier(&self, placed: &[f32]) -> bool {
         norm_squared(placed) > self.max_norm_squared
     }
@@ -104,18 +116,20 @@ impl Model {
 #[derive(Debug)]
 pub(super) struct Sample {
     options: BuildOptions,
+    base: Option<Arc<Directory>>,
     ordinals: Vec<u32>,
     /// `[n, padded_dims]`, so that the rows can be placed where they lie.
     vectors: Vec<f32>,
 }
 
 impl Sample {
-    pub(super) fn new(options: BuildOptions) -> Self {
+    pub(super) fn new(options: BuildOptions, base: Option<Arc<Directory>>) -> Self {
         let ordinals = SplitMix64::new(options.seed)
             .stratified_sample(options.sample_rows(), options.rows as usize);
         let vectors = Vec::with_capacity(ordinals.len() * options.padded_dims());
         Self {
             options,
+            base,
             ordinals,
             vectors,
         }
@@ -140,14 +154,21 @@ impl Sample {
     pub(super) fn into_model(self) -> Model {
         let Self {
             options,
+            base,
             ordinals,
             mut vectors,
         } = self;
         let (dims, padded_dims, seed) = (options.dims, options.padded_dims(), options.seed);
         let vector = |index: u32| &vectors[index as usize * padded_dims..][..dims];
         let read_row = |index: u32, out: &mut [f32]| out.copy_from_slice(vector(index));
-        let space = space(options.metric, dims, ordinals.len() as u32, seed, read_row);
-        let n_pilots = count_pilots(options.rows as usize, ordinals.len());
+        let (space, n_pilots, n_leaves) = match &base {
+            Some(base) => (base.space.clone(), 0, options.leaves_added_to(base)),
+            None => (
+                space(options.metric, dims, ordinals.len() as u32, seed, read_row),
+                count_pilots(options.rows as usize, ordinals.len()),
+                options.leaves(),
+            ),
+        };
         let pilots = SplitMix64::new(seed)
             .stratified_sample(n_pilots, ordinals.len())
             .into_iter();
@@ -160,12 +181,16 @@ impl Sample {
             space.place(&raw_vector, row);
         }
         let max_norm_squared = outliers::remove(&mut vectors, padded_dims);
-        let clustering = Clustering::seed(vectors, padded_dims, options.leaves(), seed);
+        let refinement_stride = options.refinement_stride();
+        let leaf_rows = (options.rows as usize / n_leaves / refinement_stride) as f32;
+        let min_leaf_rows = base.as_ref().map_or(0.0, |_| MIN_WON_SHARE * leaf_rows);
+        let fixed = base.map(FixedCentroids::new);
         Model {
             space,
-            clustering,
+            clustering: Clustering::seed(vectors, padded_dims, n_leaves, seed, fixed),
             max_norm_squared,
-            refinement_stride: options.refinement_stride(),
+            refinement_stride,
+            min_leaf_rows: (min_leaf_rows as u32).max(1),
             pilots,
         }
     }

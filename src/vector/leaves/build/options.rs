@@ -3,6 +3,7 @@
 use super::assign::LEAF_BITS;
 use crate::kernel::codes::DIMS_STEP;
 use crate::leaves::block::block_bytes;
+use crate::leaves::directory::Directory;
 use crate::rabitq::BLOCK_ROWS;
 use crate::types::DistanceMetric;
 
@@ -74,6 +75,16 @@ impl BuildOptions {
         leaves
             .min(self.vectors_in_memory() / 3 / CENTROID_COPIES)
             .clamp(1, MAX_LEAVES)
+    }
+
+    /// The number of leaves to train for rows that are appended to `base`: their share of those that all rows would get.
+    pub(super) fn leaves_added_to(&self, base: &Directory) -> usize {
+        let rows = self.rows.saturating_add(base.rows);
+        let share = Self { rows, ..*self }.leaves() * self.rows as usize / rows as usize;
+        // Even twice as many could still be named beside those of the base.
+        share
+            .min(MAX_LEAVES.saturating_sub(base.leaves() / 2) / 2)
+            .max(1)
     }
 
     /// The size of the sample, which takes at most half of the memory.

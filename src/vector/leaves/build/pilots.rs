@@ -46,6 +46,9 @@ impl PilotNeighbours {
         first_ordinal: usize,
         placed: &[f32],
     ) -> Vec<Neighbour> {
+        if self.nearest.is_empty() {
+            return Vec::new();
+        }
         let dims = model.space.padded_dims();
         let thresholds: Vec<f32> = self.nearest.iter().map(TopK::threshold).collect();
         let mut neighbours = Vec::new();

@@ -1,11 +1,12 @@
 //! The pass that assigns all rows, and the directory that follows from it.
 
 use super::assign::Assignment;
+use super::bias::bias;
 use super::calibrate::Replays;
 use super::clustering::Spread;
 use super::model::Model;
 use super::pilots::PilotNeighbours;
-use super::spills::{self, Layout};
+use super::spills::{self, LastBlock, Layout};
 use crate::clustering::cutoff::Cutoff;
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::ivf::build::RangeExecutor;
@@ -15,14 +16,14 @@ use crate::leaves::probes::Probes;
 use crate::leaves::stop::Patience;
 use crate::types::DistanceMetric;
 
-/// The bias of a leaf for queries, in mean squared distances of its rows: at equal distance, a wide leaf holds fewer near rows.
-const SPREAD_BIAS: f32 = 0.6;
-/// Under dot product, the assumed extent of a leaf towards the query, in root mean squared distances of its rows.
-const EXTENT_TOWARDS_QUERY: f32 = 0.2;
 /// Under dot product, queries are scaled to the norm of the row at this rank, since the longest rows are the nearest.
 const LONG_ROW_RANK: usize = 32;
 /// The numbers of spills per row that are tried.
 const SPILLS_PER_ROW: [usize; 3] = [0, 1, 2];
+/// The size of an index tells which was chosen, if it is rounded mostly down: its blocks are padded.
+const SPILLS_ROUNDING: f32 = 0.25;
+/// The patience of an index grows with this power of its leaves as centroids are added. Measured on text embeddings that drift.
+const PATIENCE_EXPONENT: f32 = 0.75;
 /// The cost of ranking a leaf, and of a search that probes none, in blocks scanned.
 const LEAF_COST: f32 = 0.5;
 const SEARCH_COST: f32 = 30.0;
@@ -106,8 +107,16 @@ impl Planner {
 
     /// Chooses the spills and calibrates the stop rule.
     pub(super) fn finish(self, model: &Model) -> Plan {
+        if let Some(base) = model.base() {
+            return self.finish_like(base, model);
+        }
         let counts = SPILLS_PER_ROW.map(|spills| spills * self.assignments.len());
-        let layouts = spills::layouts(&self.assignments, self.spreads.len(), counts);
+        let layouts = spills::layouts(
+            &self.assignments,
+            self.spreads.len(),
+            counts,
+            LastBlock::Filled,
+        );
         let mut directory = self.directory(model, &layouts[0]);
         let Self {
             assignments,
@@ -146,26 +155,49 @@ impl Planner {
         }
     }
 
+    /// Takes the spills and the stop rule from an index that the rows are appended to. Pilots would need all of its vectors.
+    fn finish_like(self, base: &Directory, model: &Model) -> Plan {
+        let spills_per_row = (base.entries_per_row() - 1.0 + SPILLS_ROUNDING) as usize;
+        let count = spills_per_row.min(SPILLS_PER_ROW[2]) * self.assignments.len();
+        let [layout] = spills::layouts(
+            &self.assignments,
+            self.spreads.len(),
+            [count],
+            LastBlock::Partial,
+        );
+        let directory = self.directory(model, &layout);
+        let growth = directory.centroids.n_ranked() as f32 / base.centroids.n_ranked() as f32;
+        let growth = growth.powf(PATIENCE_EXPONENT);
+        Plan {
+            directory: Directory {
+                patience: Patience(base.patience.0.map(|patience| growth * patience)),
+                ..directory
+            },
+            assignments: self.assignments,
+            layout,
+        }
+    }
+
     /// A directory that ranks leaves, but cannot stop a search yet.
     fn directory(&self, model: &Model, layout: &Layout) -> Directory {
         let Model {
             space, clustering, ..
         } = model;
-        let is_dot_product = space.metric() == DistanceMetric::DotProduct;
-        let query_norm = if is_dot_product {
-            self.longest_rows.value().abs().sqrt()
+        let query_norm = if space.metric() == DistanceMetric::DotProduct {
+            let base_norm = model.base().map_or(0.0, |base| base.query_norm);
+            self.longest_rows.value().abs().sqrt().max(base_norm)
         } else {
             0.0
         };
+        // A fixed centroid cannot follow far rows. If they widened its leaf, queries near them would rank it too late.
+        let fixed_spreads = clustering
+            .fixed
+            .as_ref()
+            .map_or(&[][..], |fixed| &fixed.spreads);
         let bias = |leaf: u32| {
-            let spread = self.spreads[leaf as usize].mean();
-            if is_dot_product {
-                let extent = EXTENT_TOWARDS_QUERY * spread.sqrt();
-                -distance_squared(clustering.point(leaf), space.origin())
-                    - 2.0 * extent * query_norm
-            } else {
-                SPREAD_BIAS * spread
-            }
+            let fixed_spread = fixed_spreads.get(leaf as usize).copied();
+            let spread = fixed_spread.unwrap_or_else(|| self.spreads[leaf as usize].mean());
+            bias(space, query_norm, clustering.point(leaf), spread)
         };
         Directory {
             space: space.clone(),

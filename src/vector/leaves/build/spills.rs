@@ -11,11 +11,21 @@ const RUNS: usize = 8;
 /// The cost of a spill, and the ordinal of its row.
 type Offer = (u16, u32);
 
-/// For each of `counts`, the layout that accepts about so many offers, or more where they only replace padding.
+/// The use of the room in the last block of a leaf.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LastBlock {
+    /// Further offers take it.
+    Filled,
+    /// Nothing takes it, since the entries will join others.
+    Partial,
+}
+
+/// For each of `counts`, the layout that accepts about so many offers.
 pub(super) fn layouts<const N: usize>(
     assignments: &[Assignment],
     n_leaves: usize,
     counts: [usize; N],
+    last_block: LastBlock,
 ) -> [Layout; N] {
     let (mut primaries, mut offers_by_leaf) = (vec![0; n_leaves], vec![0; n_leaves]);
     let mut offers_by_cost = vec![0; usize::from(u16::MAX)];
@@ -37,7 +47,7 @@ pub(super) fn layouts<const N: usize>(
         let run = list_offers(assignments, start..end, &offers_by_leaf);
         for (offers, n_primaries) in run.iter().zip(&primaries[start..]) {
             for (layout, max_cost) in layouts.iter_mut().zip(max_costs) {
-                layout.push_leaf(*n_primaries, offers, max_cost);
+                layout.push_leaf(*n_primaries, offers, max_cost, last_block);
             }
         }
         start = end;
@@ -84,14 +94,22 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Adds a leaf with the offers below `max_cost`, rounded to whole blocks.
-    fn push_leaf(&mut self, n_primaries: usize, offers: &[Offer], max_cost: u16) {
-        let n_entries = n_primaries + offers.partition_point(|(cost, _)| *cost < max_cost);
-        let n_blocks =
-            ((n_entries + BLOCK_ROWS / 2) / BLOCK_ROWS).max(n_primaries.div_ceil(BLOCK_ROWS));
-        let end = self.first_blocks[self.limits.len()] + n_blocks as u32;
+    /// Adds a leaf with the offers below `max_cost`, which are rounded to whole blocks if these are to be filled.
+    fn push_leaf(
+        &mut self,
+        n_primaries: usize,
+        offers: &[Offer],
+        max_cost: u16,
+        last_block: LastBlock,
+    ) {
+        let mut n_entries = n_primaries + offers.partition_point(|(cost, _)| *cost < max_cost);
+        if last_block == LastBlock::Filled {
+            let n_blocks = (n_entries + BLOCK_ROWS / 2) / BLOCK_ROWS;
+            n_entries = BLOCK_ROWS * n_blocks.max(n_primaries.div_ceil(BLOCK_ROWS));
+        }
+        let end = self.first_blocks[self.limits.len()] + n_entries.div_ceil(BLOCK_ROWS) as u32;
         self.first_blocks.push(end);
-        let first_refused = offers.get(n_blocks * BLOCK_ROWS - n_primaries).copied();
+        let first_refused = offers.get(n_entries - n_primaries).copied();
         self.limits.push(first_refused.unwrap_or((u16::MAX, 0)));
     }
 

@@ -95,6 +95,10 @@ impl JointSearch {
             let n_probed = scan.n_scanned;
             let own_share = stop::share(ranks.len() as u32, n_witnesses);
             let patience = scan.patience * stop::share_factor(own_share, n_indexes);
+            let factor = factor.max(stop::far_factor(
+                shortlist.threshold(),
+                scan.nearby_spread(),
+            ));
             let max_patience = stop::max_patience(n_probed, late_share, joint_late_share);
             if patience * factor > max_patience {
                 // The rows of other indexes may displace the late ones of this one.

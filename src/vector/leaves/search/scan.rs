@@ -12,6 +12,9 @@ use crate::leaves::probes::Probes;
 use crate::leaves::ranking::Probe;
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, scan_error};
 
+/// The leaves that show how far apart the rows around a query lie.
+const NEARBY_LEAVES: usize = 4;
+
 /// The progress of a search in one index.
 #[derive(Debug)]
 pub(super) struct IndexScan {
@@ -73,6 +76,16 @@ impl IndexScan {
     pub(super) fn rank_thoroughly(&mut self) -> usize {
         self.probes
             .rank_thoroughly(&self.directory, &self.query, self.n_scanned)
+    }
+
+    /// The mean spread of the nearest leaves; infinite where it says nothing about the distance of near rows.
+    pub(super) fn nearby_spread(&self) -> f32 {
+        let nearest = self.probes.ranked().iter().take(NEARBY_LEAVES);
+        let spreads = nearest.filter_map(|probe| self.directory.spread(probe.leaf));
+        match spreads.fold((0.0, 0), |(sum, count), spread| (sum + spread, count + 1)) {
+            (_, 0) => f32::INFINITY,
+            (sum, count) => sum / count as f32,
+        }
     }
 
     pub(super) fn upcoming(&mut self, count: usize) -> Vec<u32> {

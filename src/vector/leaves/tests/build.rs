@@ -8,7 +8,7 @@ use crate::types::DistanceMetric::Cosine;
 const DIMS: usize = 64;
 
 /// The leaves that hold each row.
-fn leaves_by_row(index: &TestIndex) -> BTreeMap<u32, Vec<u32>> {
+pub(super) fn leaves_by_row(index: &TestIndex) -> BTreeMap<u32, Vec<u32>> {
     let mut leaves = BTreeMap::<u32, Vec<u32>>::new();
     for leaf in 0..index.directory.leaves() as u32 {
         let blocks = index.leaf(leaf).chunks_exact(block_bytes(DIMS));

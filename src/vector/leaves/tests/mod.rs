@@ -1,5 +1,6 @@
 //! Tests of the leaf index against exact search, on seeded data.
 
+mod append;
 mod build;
 mod damage;
 mod filters;
@@ -84,9 +85,31 @@ impl TestIndex {
         batch_rows: usize,
         executor: &Parts,
     ) -> Self {
-        let rows: Vec<u32> = (0..options.rows as usize).map(row_number).collect();
-        let (mut builder, mut leaves, mut pass_bytes) =
-            (Builder::new(options), Vec::new(), Vec::new());
+        Self::run(
+            Builder::new(options),
+            options,
+            vectors,
+            0,
+            batch_rows,
+            executor,
+        )
+    }
+
+    /// Feeds a builder with rows whose ordinals begin at `first_ordinal`.
+    fn run(
+        mut builder: Builder,
+        options: BuildOptions,
+        vectors: Vec<f32>,
+        first_ordinal: usize,
+        batch_rows: usize,
+        executor: &Parts,
+    ) -> Self {
+        let rows = Vec::from_iter(
+            (first_ordinal..)
+                .take(options.rows as usize)
+                .map(row_number),
+        );
+        let (mut leaves, mut pass_bytes) = (Vec::new(), Vec::new());
         let directory = loop {
             for (rows, vectors) in rows
                 .chunks(batch_rows)

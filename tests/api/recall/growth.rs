@@ -1,0 +1,97 @@
+//! The counts of `benches/run growth`, at a small size: the reads of an index that grows, and of a first query with a filter.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use elacsym::store::Bucket;
+use elacsym::store::object::ObjectBucket;
+use elacsym::types::NamespaceName;
+use serde_json::{Value, json};
+
+use super::corpus::{Corpus, TOPICS};
+use crate::cold::server;
+use crate::rig::{QUERY, Rig};
+use crate::text::ask;
+
+const DIMS: usize = 128;
+const VECTOR_BYTES: u64 = 4 * DIMS as u64;
+const RECALL_MIN: f64 = 0.975;
+
+/// Merges and builds what is due. Over HTTP, a long compaction would go on in the background.
+async fn settle(rig: &Rig) {
+    let name = NamespaceName::parse("t").expect("a name");
+    rig.engine.compact(&name, true).await.expect("a compaction");
+}
+
+#[tokio::test]
+async fn doubling_in_twentieths_reads_at_most_twenty_times_the_new_vectors_and_keeps_the_recall() {
+    const TOPIC_ROWS: usize = 300;
+    let rig = Rig::with(|options| {
+        options.compaction.enabled = false;
+        options.vector_index.min_rows = 500;
+    });
+    let mut corpus = Corpus::new(rig, DIMS, 12, 0.1);
+    // One topic after another, so that they drift.
+    let rows_of = |topics: std::ops::Range<usize>| topics.flat_map(|topic| [topic; TOPIC_ROWS]);
+    corpus.add(rows_of(0..TOPICS / 2)).await;
+    settle(&corpus.rig).await;
+    let (mut read_bytes, mut recalls) = (0, Vec::new());
+    for start in (TOPICS / 2..TOPICS).step_by(3) {
+        corpus.add(rows_of(start..start + 3)).await;
+        // A server whose cache has nothing yet.
+        let builder = corpus.rig.another();
+        let before = builder.store.snapshot().read_bytes;
+        settle(&builder).await;
+        read_bytes += builder.store.snapshot().read_bytes - before;
+        assert_eq!(builder.metrics.index_build.appends_total.get(), 1);
+        builder.engine.finish().await;
+        let (end, query) = (start + 3, async |rig: &Rig, query| rig.query(query).await);
+        recalls.push(
+            corpus
+                .recall((0..end).chain(start..end), |_| true, query)
+                .await,
+        );
+    }
+    let ratio = read_bytes / ((TOPICS / 2 * TOPIC_ROWS) as u64 * VECTOR_BYTES);
+    println!("read {ratio} times the new vectors; recalls {recalls:.3?}");
+    assert!(ratio <= 20, "{ratio}");
+    assert!(
+        recalls.iter().all(|recall| *recall >= RECALL_MIN),
+        "{recalls:.3?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_query_with_a_filter_takes_few_round_trips_wherever_its_matches_lie() {
+    const ROWS: usize = 30_000;
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let rig = Rig::on(Arc::clone(&bucket), |options| {
+        options.compaction.enabled = false
+    });
+    let mut corpus = Corpus::new(rig, DIMS, 12, 0.1);
+    corpus.add((0..ROWS).map(|row| row % TOPICS)).await;
+    settle(&corpus.rig).await;
+    // From a sixtieth of the rows, which no index is probed for, to a tenth.
+    for n_topics in [1, 3, 6] {
+        let worst = Cell::new([0; 3]);
+        let first_query = async |_: &Rig, mut query: Value| {
+            query["filters"] = json!(["topic", "Lt", n_topics]);
+            let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
+            let counts = ["round_trips", "store_gets", "store_bytes"]
+                .map(|name| answer["performance"][name].as_u64().expect("a number"));
+            worst.set(std::array::from_fn(|at| counts[at].max(worst.get()[at])));
+            answer
+        };
+        let recall = corpus
+            .recall(0..24, |topic| topic < n_topics, first_query)
+            .await;
+        let [round_trips, requests, bytes] = worst.get();
+        let case = format!("{n_topics} topics: {:?}, recall {recall:.3}", worst.get());
+        println!("{case}");
+        assert!(
+            round_trips <= 7 && requests <= 80 && bytes <= 8 << 20,
+            "{case}"
+        );
+        assert!(recall >= RECALL_MIN, "{case}");
+    }
+}
