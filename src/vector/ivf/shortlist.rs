@@ -4,8 +4,8 @@ use crate::clustering::cutoff::{Cutoff, SortKey};
 use crate::rabitq::Estimate;
 
 /// The rows to keep by their scan codes alone: so many for each row requested, and so many more.
-const COARSE_ROWS_PER_RESULT: usize = 15;
-const COARSE_EXTRA_ROWS: usize = 300;
+const COARSE_ROWS_PER_RESULT: usize = 8;
+const COARSE_EXTRA_ROWS: usize = 1_024;
 
 /// Rows that may be among the k nearest, judging by their codes.
 ///
