@@ -213,9 +213,13 @@ impl Strategy {
         place: CodesPlace,
     ) -> Self {
         let is_probed = !Clusters::is_few_for(sizes.n_probes, matching, k);
+        // Few probes are predicted for clumped rows, but matches in far clumps would take round after round.
+        let are_probes_cheaper = is_probed
+            && sizes.scan_code_bytes > SCANNED_BYTES_MAX
+            && PROBE_BYTES_FACTOR * sizes.n_probes < sizes.n_clusters;
         if place == CodesPlace::RemoteStore
             && matching * SCANNED_SELECTIVITY_DIVISOR < sizes.n_rows
-            && (!is_probed || PROBE_BYTES_FACTOR * sizes.n_probes >= sizes.n_clusters)
+            && !are_probes_cheaper
         {
             let are_vectors_cheaper = matching as u64 * REQUEST_BYTES <= sizes.scan_code_bytes;
             return match (are_vectors_cheaper || matching <= k) && matching <= ROWS_LOOKED_UP_MAX {
@@ -273,12 +277,30 @@ mod tests {
         for (matching, n_probes, expected) in [
             (100, 1_000, Strategy::ExactScan),
             (250, 1_000, Strategy::ScanCodes),
-            (28_000, 250, Strategy::ScanCodes),
-            (28_000, 249, Strategy::ProbeClusters),
+            (28_000, 100, Strategy::ScanCodes),
             (29_000, 500, Strategy::ProbeClusters),
         ] {
             let found = strategy(matching, n_probes, CodesPlace::RemoteStore);
             assert_eq!(found, expected, "{matching} rows, {n_probes} probes");
+        }
+    }
+
+    #[test]
+    fn segment_too_large_for_one_round_trip_is_probed_if_that_fetches_fewer_bytes() {
+        for (n_probes, expected) in [
+            (2_499, Strategy::ProbeClusters),
+            (2_500, Strategy::ScanCodes),
+        ] {
+            let sizes = SearchSizes {
+                n_rows: 2_560_000,
+                n_clusters: 10_000,
+                n_probes,
+                scan_code_bytes: 120 << 20,
+            };
+            assert_eq!(
+                Strategy::for_sizes(sizes, 200_000, 10, CodesPlace::RemoteStore),
+                expected
+            );
         }
     }
 }
