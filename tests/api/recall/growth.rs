@@ -69,7 +69,7 @@ async fn first_query_with_a_filter_takes_few_round_trips_wherever_its_matches_li
         options.compaction.enabled = false
     });
     let mut corpus = Corpus::new(rig, DIMS, 12, 0.1);
-    corpus.add((0..ROWS).map(|row| row % TOPICS)).await;
+    corpus.add((0..ROWS).map(|row| row * TOPICS / ROWS)).await;
     settle(&corpus.rig).await;
     // From a sixtieth of the rows, which no index is probed for, to a tenth.
     for n_topics in [1, 3, 6] {
@@ -89,7 +89,7 @@ async fn first_query_with_a_filter_takes_few_round_trips_wherever_its_matches_li
         let case = format!("{n_topics} topics: {:?}, recall {recall:.3}", worst.get());
         println!("{case}");
         assert!(
-            round_trips <= 7 && requests <= 80 && bytes <= 8 << 20,
+            round_trips <= 5 && requests <= 30 && bytes <= 4 << 20,
             "{case}"
         );
         assert!(recall >= RECALL_MIN, "{case}");
