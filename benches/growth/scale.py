@@ -18,6 +18,8 @@ FULL_ROWS = 10_000_000
 # Both are for that many rows, and in proportion for fewer.
 CACHE_MIB = 2_048
 SMALL_BUILD_KIB = (512 << 10) // 30
+# The least that a server accepts. With more memory than was wanted, the figure gets no verdict.
+BUILD_KIB_MIN = 64 << 10
 
 
 def first_query(bench: Bench, remote: Remote, body: bytes) -> tuple[Reads, bytes]:
@@ -51,11 +53,13 @@ def measure(bench: Bench) -> str:
     name = f"new queries with a cache of {cache['cache.memory']}, x a tenth of the rows"
     lines.append([name, f"{ratio:.2f}", goals.recall_cell(recall), *cells(goals.NEW_QUERIES, [ratio])])
 
-    memory = {"vector_index.build_memory": f"{round(scale * SMALL_BUILD_KIB)}KiB"}
+    wanted_kib = round(scale * SMALL_BUILD_KIB)
+    memory = {"vector_index.build_memory": f"{max(wanted_kib, BUILD_KIB_MIN)}KiB"}
     with bench.serve(bench.loaded(rows, "small-builds", memory)[0], memory) as server, bench.serve(folder) as fresh:
         for one in (server, fresh):
             warm_up(one, queries)
         _, ratio, recall = compare(server, fresh, [queries] * ROUNDS)
+    verdict = cells(goals.SMALL_BUILDS, [ratio] if wanted_kib >= BUILD_KIB_MIN else [])
     name = f"warm queries after builds in {memory['vector_index.build_memory']}, x the default"
-    lines.append([name, f"{ratio:.2f}", goals.recall_cell(recall), *cells(goals.SMALL_BUILDS, [ratio])])
+    lines.append([name, f"{ratio:.2f}", goals.recall_cell(recall), *verdict])
     return table([f"{len(rows):,} rows", "", "recall@10", *HEAD], lines, 1)
