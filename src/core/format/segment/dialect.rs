@@ -12,7 +12,7 @@ use crate::format::frame;
 use crate::rows::{layout, sparse};
 use crate::types::{AttrId, AttributeType, IdKind, NamespaceSchema, ScalarType};
 
-/// The format level from which Parquet files are in [`Dialect::Iceberg`].
+/// The format level from which Parquet files are in the Iceberg dialect.
 pub const ICEBERG_LEVEL: u16 = 6;
 /// The field metadata key of a column's type as the API names it. Signed integers and plain lists do not reveal it.
 const TYPE_KEY: &str = "elacsym:type";
