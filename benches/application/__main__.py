@@ -8,10 +8,6 @@ import argparse
 import contextlib
 import importlib.util
 import shutil
-import signal
-import sys
-import tempfile
-import time
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
@@ -26,6 +22,7 @@ from .bench import Bench
 from .kept import kept
 from .queries import KINDS, Workload
 from .rows import BLOCK_ROWS, FILES, ID_PREFIXES, PASSAGE_BYTES, Rows, Shape
+from .running import print_sections
 from .store import Store
 
 STATES = ("warm", "tail", "writing", *cold.HISTORIES)
@@ -111,13 +108,8 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
 
 
 def main() -> None:
-    given, began = parse(), time.monotonic()
-    # Unwinds, so that the servers are stopped and the folders removed.
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    with tempfile.TemporaryDirectory() as passing:
-        for section in sections(given, (given.keep or Path(passing)).resolve()):
-            print(section, end="\n\n", flush=True)
-            print(f"after {time.monotonic() - began:.0f} s", file=sys.stderr)
+    given = parse()
+    print_sections(partial(sections, given), given.keep)
 
 
 if __name__ == "__main__":

@@ -6,15 +6,12 @@ Progress goes to standard error.
 
 import argparse
 import shutil
-import signal
-import sys
-import tempfile
-import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
 from application import rows as passages
+from application.running import print_sections
 from vectors import remote
 from vectors.arguments import names, pair
 
@@ -65,13 +62,8 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
 
 
 def main() -> None:
-    given, began = parse(), time.monotonic()
-    # Unwinds, so that the servers are stopped and the folders removed.
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    with tempfile.TemporaryDirectory() as passing:
-        for section in sections(given, (given.keep or Path(passing)).resolve()):
-            print(section, end="\n\n", flush=True)
-            print(f"after {time.monotonic() - began:.0f} s", file=sys.stderr)
+    given = parse()
+    print_sections(partial(sections, given), given.keep)
 
 
 if __name__ == "__main__":
