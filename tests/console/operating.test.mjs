@@ -82,14 +82,11 @@ test("the API reference finds operations by their fields, and its examples are a
     "/v1/namespaces/{ns}",
   ]);
   await type(page, "Search operations and fields", "");
-  // These need a file, a token, a model, a deleted namespace or a WebSocket, or take away the document others need.
-  // The Iceberg catalog has names of its own, and tests/analytics calls it.
+  // These need a file, a token, a deleted namespace or a WebSocket, or take away the document that others need.
   const operations = await page
     .locator(".operation")
     .filter({
-      hasNot: page.locator("summary", {
-        hasText: /^DELETE|\/bulk|\/undelete|\{token\}|stream|\}\/soft-delete|\/embeddings\/|\/iceberg\//,
-      }),
+      hasNot: page.locator("summary", { hasText: /^DELETE|\/bulk|\/undelete|\{token\}|stream|\}\/soft-delete/ }),
     })
     .all();
   assert.ok(operations.length > 20);
