@@ -1,6 +1,6 @@
 //! The build of one vector index under a claim: feeds vectors to the builder, uploads and commits.
 //!
-//! It trains an index on all rows, or appends the new ones to the largest index that it replaces.
+//! A build trains an index on all rows, or appends the new ones to the largest index that it replaces.
 
 use std::sync::Arc;
 
