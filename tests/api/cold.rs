@@ -173,6 +173,44 @@ async fn cold_query_takes_no_more_round_trips_if_the_manifest_covers_forty_unflu
 }
 
 #[tokio::test(start_paused = true)]
+async fn cold_query_after_a_kill_pays_only_for_the_log() {
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let writer = server_with(&bucket, 1, 0, None);
+    fill(&writer).await;
+    let cold_cost = async |rank_by: &serde_json::Value| {
+        let body = json!({"rank_by": rank_by, "limit": 10, "include_attributes": true});
+        let answer = ask(&server(&bucket, 2), "POST", "/v2/namespaces/t/query", body).await;
+        let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
+        (count("round_trips"), count("store_bytes"))
+    };
+    let ranks = [
+        json!(["vector", "ANN", vector(77)]),
+        json!(["text", "BM25", "word7 common"]),
+    ];
+    let flushed_costs = [cold_cost(&ranks[0]).await, cold_cost(&ranks[1]).await];
+    // The speculative run is then in each of its waves when the log has been read.
+    for id in 0..32 {
+        let rows = json!([{"id": 5_001 + id, "vector": vec![9; 128]}]);
+        ask(
+            &writer,
+            "POST",
+            "/v2/namespaces/t",
+            json!({"upsert_rows": rows}),
+        )
+        .await;
+        for (rank_by, (flushed_trips, flushed_bytes)) in ranks.iter().zip(flushed_costs) {
+            let (round_trips, n_bytes) = cold_cost(rank_by).await;
+            let case = format!(
+                "{id}, {}: {round_trips} and {n_bytes}, flushed {flushed_trips} and {flushed_bytes}",
+                rank_by[1]
+            );
+            assert!(round_trips <= flushed_trips + 2, "{case}");
+            assert!(n_bytes <= flushed_bytes + (id + 1) * 4_096, "{case}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn warm_up_of_a_namespace_without_files_is_done_at_once() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     let app = server(&bucket, 1);

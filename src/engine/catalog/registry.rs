@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::FusedFuture;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
@@ -21,6 +22,7 @@ use crate::namespace::{
     FreshView, Log, Namespace, NodeState, Prefetch, Speculation, TailAnchor, TailLoad, View,
     admit_creation, load_tail, not_found, open_log, purge_marker_time, while_proving,
 };
+use crate::runtime::clock::within_ms;
 use crate::store::{Ownership, StoreKind, create_once};
 use crate::telemetry::Span;
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
@@ -391,8 +393,22 @@ async fn verify_hint<T: Send>(
         |(view, anchor_holds): &(Arc<View>, bool)| *anchor_holds && view.seq == hinted_view.seq;
     let ((view, anchor_holds), early_result) = match work {
         Some(work) => {
-            let early_result = work.speculate(&namespace, &hinted_view);
-            while_proving(newest_view, is_hint_current, early_result).await?
+            let (clock, mut run) = (
+                &namespace.shared.clock,
+                work.speculate(&namespace, &hinted_view).fuse(),
+            );
+            let began_ms = clock.monotonic_ms();
+            let outcome = while_proving(newest_view, is_hint_current, (&mut run).boxed()).await?;
+            let (view, anchor_holds) = &outcome.0;
+            if *anchor_holds
+                && !run.is_terminated()
+                && namespace.shared.bucket.kind() == StoreKind::Http
+            {
+                // The run on the newest view needs mostly the same bytes, so those in flight are awaited while it finds its live rows.
+                let run = within_ms(clock.monotonic_ms().saturating_sub(began_ms), run);
+                drop(futures::join!(run, namespace.live_rows(view)));
+            }
+            outcome
         }
         None => (newest_view.await?, None),
     };
