@@ -20,6 +20,7 @@ mod filters;
 mod growth;
 #[path = "../../benches/support/mixture.rs"]
 mod mixture;
+mod tenants;
 
 const QUERIES: usize = 60;
 const TOP_K: usize = 10;

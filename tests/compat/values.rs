@@ -15,12 +15,10 @@ use elacsym::lsm::{
 };
 use elacsym::rows::{RowsBuilder, id_array};
 use elacsym::types::{
-    Analysis, AttrId, AttributeStats, Bound, Factor, FooterRef, FullText, Language, ObjectRef,
-    Stats, TextIndexes, Tokenizer,
-};
-use elacsym::types::{
-    AttributeType, DistanceMetric, DocId, IdKind, NamespaceId, NamespaceName, NamespaceSchema,
-    Nonce, ScalarType, SlotHash, SlotName, Timestamp, Value, VectorElement, WalSeq,
+    Analysis, AttrId, AttributeStats, AttributeType, Bound, DistanceMetric, DocId, Factor,
+    FooterRef, FullText, IdKind, Language, NamespaceId, NamespaceName, NamespaceSchema, Nonce,
+    ObjectRef, ScalarType, SlotHash, SlotName, Stats, TextIndexes, Timestamp, Tokenizer, Value,
+    VectorElement, WalSeq,
 };
 use uuid::Uuid;
 
@@ -420,6 +418,7 @@ fn segment(claim: u64, n: u32, deletions: Deletions) -> Segment {
         },
         unindexed: Vec::new(),
         texts: None,
+        tenant: None,
         vector_indexes: Vec::new(),
         deletions,
     }
@@ -576,6 +575,7 @@ pub(crate) fn index_build_slot() -> Slot {
         stats: segment.stats,
         unindexed: vec![AttrId(3)],
         texts: None,
+        tenant: None,
     };
     Slot {
         header: header(11, 0, 10),

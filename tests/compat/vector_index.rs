@@ -44,6 +44,7 @@ fn index() -> VectorIndex {
         live_rows: 100_597,
         directory: file(4, 2, 50_000),
         leaves: vec![file(4, 0, 8_000_000), file(4, 1, 300_000)],
+        tree: None,
     }
 }
 

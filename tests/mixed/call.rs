@@ -274,7 +274,7 @@ impl Call {
             Action::DropAttribute => post("schema", json!({DROPPED: {"drop": true}})),
             Action::SetFilterable(on) => post(
                 "schema",
-                json!({DROPPED: {"type": "int", "filterable": on}}),
+                json!({DROPPED: {"type": "int", "filterable": on, "tenant": on}}),
             ),
             Action::Widen => post("schema", json!({WIDENED: "float"})),
             Action::Embedding(target, change) => embedding_request(name, target, *change),

@@ -97,6 +97,7 @@ impl Server {
             // The second batch of a bulk load becomes a segment.
             options.bulk_bytes = 48;
             if features.has_large_runs {
+                options.vector_index.partition_rows = 3;
                 options.flush_bytes = 64;
                 options.bulk_bytes = 1 << 20;
                 options.compaction.policy.target_bytes = 3_000;

@@ -113,6 +113,7 @@ pub fn one_row_segment(claim: WalSeq, file: ObjectRef) -> Segment {
         },
         unindexed: Vec::new(),
         texts: None,
+        tenant: None,
         vector_indexes: Vec::new(),
         deletions: Deletions::default(),
     }

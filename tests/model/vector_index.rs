@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use elacsym_core::lsm::entry::ClaimKind;
 use elacsym_core::lsm::vector_index::{BuiltVectorIndex, IndexMember};
-use elacsym_core::lsm::{Entry, MergeInput, Rotation, RowNumbers, State, VectorIndex};
+use elacsym_core::lsm::{Entry, MergeInput, Rotation, RowNumbers, State, TreeFiles, VectorIndex};
 use elacsym_core::types::{AttrId, ObjectRef, WalSeq};
 use stateright::{Model, Property};
 
@@ -117,12 +117,18 @@ impl World {
     /// Uploads an index that replaces the segment's own. Returns its commit.
     fn upload_index(&mut self, claimed_state: &State) -> Entry {
         let claim = claimed_state.seq;
+        // No state refers to a working file, so only its claim protects it.
+        self.upload(claim, "records");
         let index = VectorIndex {
             attribute: AttrId(0),
             numbers: 1,
             live_rows: 1,
             directory: self.upload(claim, "directory"),
             leaves: vec![self.upload(claim, "leaves")],
+            tree: Some(TreeFiles {
+                pages: vec![self.upload(claim, "pages")],
+                room: 0,
+            }),
         };
         let member = IndexMember {
             segment: claimed_state.segments[0].id,

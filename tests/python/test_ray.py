@@ -188,6 +188,16 @@ def test_load_beside_writes_and_a_killed_worker_equals_a_plain_load(race):
     race(vectors[50:], vectors[:50], SMALL_SEGMENTS)
 
 
+def test_workers_build_one_tree_of_several_partitions(cluster, db, tmp_path):
+    vectors = clustered_vectors(60_020, 32)
+    settings = SMALL_SEGMENTS | {"vector_index.partition_rows": "15000"}
+    elacsym.ray.write(as_dataset(vectors[20:], tmp_path / "input"), db.url, "passages", settings=settings)
+    ns = db.namespace("passages")
+    plan = ns.explain_query(rank_by=("vector", "ANN", vectors[0]), limit=10).plan_text
+    assert plan.count("vector index:") == 1, plan
+    assert recall(ns, vectors[:20]) >= 0.95
+
+
 def test_driver_does_a_small_share_of_a_million_real_rows(race):
     if "ELACSYM_DATA_PASSAGES_256" not in os.environ:
         pytest.skip("test_driver_does_a_small_share_of_a_million_real_rows: ELACSYM_DATA_PASSAGES_256 unset")
@@ -213,15 +223,13 @@ def test_failed_load_publishes_nothing(cluster, db):
     ]
 
 
-def test_concurrency_limits_the_tasks_that_build_indexes(cluster, monkeypatch):
-    def build_index(job, segments):
+def test_concurrency_limits_the_tasks_that_build_indexes(cluster):
+    def work(job, number):
         began = time.monotonic()
         time.sleep(0.5)
-        return [(segments[0]["number"], began, time.monotonic())]
+        return number, began, time.monotonic()
 
-    monkeypatch.setattr(elacsym.ray, "build_index", build_index)
-    job = elacsym.ray.Job("", None, "books", [], {"index_rows": 1})
-    tasks = elacsym.ray.build_indexes(job, [{"rows": 1, "number": number} for number in range(6)], 1, {})
+    tasks = elacsym.ray.Workers(1, {}).map(work, elacsym.ray.Job("", None, "books", [], {}), range(6))
     assert [number for number, _, _ in tasks] == list(range(6))
     assert all(ended <= began for (_, _, ended), (_, began, _) in itertools.pairwise(tasks))
 

@@ -67,6 +67,17 @@ pub(crate) async fn sweep(world: &World, store: &Store, node: &Node, name: &Name
     check(world, store, node).await;
 }
 
+/// The keys of the objects that the newest states refer to.
+pub(crate) async fn live_keys(store: &Store, node: &Node) -> BTreeSet<String> {
+    let mut keys = BTreeSet::new();
+    for id in ids(store) {
+        let state = newest_state(node, id).await.expect("a readable log");
+        let objects = state.iter().flat_map(State::objects);
+        keys.extend(objects.map(|object| object.path.clone()));
+    }
+    keys
+}
+
 fn check_one(world: &World, expected: &ObjectRef, found: &Bytes) {
     world.count("object checked");
     let (bytes, hash) = (found.len() as u64, xxh3_128(found));

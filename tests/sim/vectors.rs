@@ -29,7 +29,8 @@ use crate::branches::{Verdict, must, options};
 pub(crate) const ROW: &str = "row returned";
 pub(crate) const NEAREST_ROW: &str = "row among the nearest";
 /// Events that must occur in a default run.
-pub(crate) const EVENTS: [&str; 8] = [
+pub(crate) const EVENTS: [&str; 9] = [
+    "task of a tree run",
     "vector index searched",
     "rows appended to a vector index",
     "shard scanned",
@@ -48,10 +49,13 @@ const SNAPSHOT: &str = "first";
 const INDEX_FILE: &str = "create .vix";
 const SLOT: &str = "create /wal/";
 /// The writes of a victim, up to the fatal one.
-const TRAPS: [&[&str]; 5] = [
+const TRAPS: [&[&str]; 8] = [
     &[SLOT],
     &[INDEX_FILE],
     &[INDEX_FILE, INDEX_FILE],
+    &[INDEX_FILE; 7],
+    &[INDEX_FILE; 15],
+    &[INDEX_FILE; 30],
     &[INDEX_FILE, SLOT],
     &[INDEX_FILE, "create /manifest/"],
 ];
@@ -63,6 +67,7 @@ struct Simulation {
     world: Arc<World>,
     store: Arc<Store>,
     options: NodeOptions,
+    partition_rows: u64,
     /// The node that is never killed.
     keeper: Arc<Node>,
     expected: BTreeMap<NamespaceName, Documents>,
@@ -79,11 +84,12 @@ struct Search {
 fn start_node(
     world: &Arc<World>,
     store: &Arc<Store>,
-    options: NodeOptions,
+    (options, partition_rows): (NodeOptions, u64),
     label: String,
 ) -> Arc<Node> {
     let adjust = |options: &mut EngineOptions| {
         options.vector_index.min_rows = 4;
+        options.vector_index.partition_rows = partition_rows;
         options.vector_index.quiet_ms = 50;
     };
     Node::start_with(world, store, options, None, label, adjust)
@@ -117,11 +123,18 @@ pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
         let store = Arc::new(Store::new(kind, StoreDefect::None));
         let mut options = options(&world);
         options.compaction.enabled = seed % 2 == 1;
+        let partition_rows = [IDS, 6][usize::from(seed % 4 >= 2)];
         let mut simulation = Simulation {
-            keeper: start_node(&world, &store, options, "keeper".to_owned()),
+            keeper: start_node(
+                &world,
+                &store,
+                (options, partition_rows),
+                "keeper".to_owned(),
+            ),
             world: Arc::clone(&world),
             store,
             options,
+            partition_rows,
             expected: BTreeMap::new(),
             snapshots: BTreeMap::new(),
         };
@@ -196,7 +209,7 @@ impl Simulation {
         let victim = start_node(
             &self.world,
             &self.store,
-            self.options,
+            (self.options, self.partition_rows),
             format!("victim{round}"),
         );
         let trap = self.world.choose(|random| {
@@ -241,6 +254,8 @@ impl Simulation {
         let n_appends = victim.metrics.index_build.appends_total.get();
         self.world
             .count_many("rows appended to a vector index", n_appends);
+        let n_tasks = victim.metrics.index_build.tasks_total.get();
+        self.world.count_many("task of a tree run", n_tasks);
         victim.crash(&self.world);
         sleep_ms(SETTLE_MS).await;
         verdict
@@ -292,7 +307,12 @@ impl Simulation {
         options.compaction.enabled = false;
         let start = |number| {
             let label = format!("cold{round}.{number}");
-            start_node(&self.world, &self.store, options, label)
+            start_node(
+                &self.world,
+                &self.store,
+                (options, self.partition_rows),
+                label,
+            )
         };
         let cold_nodes = Vec::from_iter((0..[1, 3][self.below(2) as usize]).map(start));
         let network = Network::new(&self.world, 0);

@@ -3,7 +3,7 @@
 use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
-use crate::engine::{LoadJob, Segment};
+use crate::engine::{LoadIndexing, LoadJob, Segment, TaskOutput, TreeTask};
 use crate::import::{self, ImportOptions, Upload};
 use crate::types::document::WriteOutcome;
 
@@ -35,6 +35,30 @@ impl Tenant {
         self.perform(
             Action::Manage,
             self.engine().index_load(self.name(), job, segments),
+        )
+    }
+
+    /// Takes one step towards the vector indexes of all segments, as [`Engine::advance_load_index`](crate::engine::Engine::advance_load_index).
+    pub fn advance_load_index<'a>(
+        &'a self,
+        job: &'a LoadJob,
+        indexing: LoadIndexing,
+    ) -> Call<'a, LoadIndexing> {
+        self.perform(
+            Action::Manage,
+            self.engine().advance_load_index(self.name(), job, indexing),
+        )
+    }
+
+    /// Runs a task of such a step.
+    pub fn run_load_index_task<'a>(
+        &'a self,
+        job: &'a LoadJob,
+        task: &'a TreeTask,
+    ) -> Call<'a, TaskOutput> {
+        self.perform(
+            Action::Manage,
+            self.engine().run_load_index_task(self.name(), job, task),
         )
     }
 

@@ -98,6 +98,12 @@ fn unknown_load() -> LoadJob {
     serde_json::from_value(job).expect("a job")
 }
 
+fn unknown_task() -> crate::engine::TreeTask {
+    let file = json!({"path": "missing", "bytes": 1, "hash": "0".repeat(32)});
+    let task = json!({"input": file, "plan": file, "round": 0, "work": {"Fill": ["Outliers", []]}});
+    serde_json::from_value(task).expect("a task")
+}
+
 fn debug(value: impl Debug) -> String {
     format!("{value:?}")
 }
@@ -194,6 +200,8 @@ fn cases() -> Vec<Case> {
         tenant!(Admin, ReadOnly, begin_load(ImportOptions::default(), upload())),
         tenant!(Admin, ReadOnly, write_segments(&unknown_load(), ImportOptions::default(), upload())),
         tenant!(Admin, ReadOnly, index_load(&unknown_load(), Vec::new())),
+        tenant!(Admin, ReadOnly, advance_load_index(&unknown_load(), crate::engine::LoadIndexing::default())),
+        tenant!(Admin, ReadOnly, run_load_index_task(&unknown_load(), &unknown_task())),
         tenant!(Admin, ReadOnly, commit_load(&unknown_load(), Vec::new())),
         tenant!(Admin, ReadOnly, abort_load(&unknown_load())),
         tenant!(Admin, ReadOnly, set_shards(Some(2))),

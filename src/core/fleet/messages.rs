@@ -5,15 +5,18 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::binary;
 use super::decoder::decode;
 use super::report::ServerReport;
-use super::scans::{Rerank, Scan, ScanResult};
+use super::scans::{LeafRead, Rerank, Scan, ScanResult};
 use super::tickets::Intent;
 use crate::error::{Error, Result};
 use crate::filter::parse_condition;
 use crate::lsm::entry::Id16;
+use crate::lsm::tree_build::{TaskOutput, TreeTask};
 use crate::types::condition::Condition;
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::filter::Filter;
@@ -43,6 +46,10 @@ pub enum PeerRequest {
     Scan(Box<Scan>),
     /// Asks it for exact distances.
     Rerank(Box<Rerank>),
+    /// Asks it for leaves of a tree that it holds.
+    Leaves(Box<LeafRead>),
+    /// Asks an indexer to run a task of a build.
+    Build(NamespaceName, NamespaceId, Box<TreeTask>),
 }
 
 /// The answer to a call.
@@ -62,6 +69,10 @@ pub enum PeerResponse {
     MissingMasks(Vec<usize>),
     /// The result of a scan or a rerank.
     Scanned(ScanResult),
+    /// The leaves, one after another.
+    Leaves(#[serde(with = "binary")] Bytes),
+    /// The output of a task.
+    Built(TaskOutput),
 }
 
 /// Background work for an indexer.
@@ -165,6 +176,8 @@ impl PeerRequest {
             Self::Delegate(..) => "delegate",
             Self::Scan(_) => "scan",
             Self::Rerank(_) => "rerank",
+            Self::Leaves(_) => "leaves",
+            Self::Build(..) => "build",
         }
     }
 
@@ -224,6 +237,7 @@ mod tests {
             regex: is_on,
             glob: is_on,
             fuzzy: is_on,
+            tenant: is_on,
             full_text: is_on.map(|is_on| is_on.then(Default::default)),
             metric: is_on.map(|_| DistanceMetric::Cosine),
             sparse_knn: is_on == Some(true),

@@ -3,6 +3,7 @@
 //! Owns: the keys under `fleet/`, the encoding of calls, rendezvous hashing, the tickets of forwarded writes. Must not know: sockets,
 //! clocks. Read `messages.rs` first. Only `tickets.rs` matters for safety: a wrong view of the rest costs time.
 
+mod binary;
 mod decoder;
 pub mod messages;
 mod placement;

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::filter::RowMask;
 use crate::index::Corpus;
+use crate::lsm::segment::LeafLocation;
 use crate::lsm::{Segment, SegmentId};
 use crate::query::order::SortKey;
 use crate::query::plan::Plan;
@@ -112,6 +113,18 @@ pub struct VectorSearch {
     pub vector: Vec<f32>,
     /// The number of rows to find.
     pub k: usize,
+}
+
+/// A request for leaves of a tree.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LeafRead {
+    /// The namespace, and a position at which it has the tree; no segments.
+    pub list: SegmentList,
+    /// The key of the tree's root.
+    pub directory: String,
+    /// The leaves, ascending.
+    pub leaves: Vec<LeafLocation>,
 }
 
 /// The result of a scan or a rerank. Each kind of work fills its own fields.

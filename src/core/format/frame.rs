@@ -12,7 +12,7 @@ pub const MAGIC: [u8; 8] = *b"ELACSYM\0";
 /// The base format level, readable by every version.
 pub const LEVEL: u16 = 1;
 /// The newest supported format level, written only for objects that require it.
-pub const NEWEST_LEVEL: u16 = 10;
+pub const NEWEST_LEVEL: u16 = 11;
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 64;
 /// Offset of the header's reserved bytes, which extend to the checksum.
@@ -62,6 +62,8 @@ pub enum ObjectKind {
     VectorDirectory = 18,
     /// The map from the row numbers of a vector index to the rows of a segment.
     RowMap = 19,
+    /// The root of a vector index that is a tree.
+    VectorTree = 20,
 }
 
 /// Wraps a payload of level 1.

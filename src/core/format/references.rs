@@ -224,6 +224,7 @@ mod tests {
             },
             unindexed: Vec::new(),
             texts: None,
+            tenant: None,
             vector_indexes: Vec::new(),
             deletions: Deletions::default(),
         }

@@ -9,11 +9,13 @@ use roaring::RoaringBitmap;
 
 use super::deletions;
 use super::frame::{self, Cursor, ObjectKind, corrupt};
-use crate::error::{Fact, Result};
-use crate::lsm::vector_index::LEVEL;
+use crate::error::{Error, Fact, Result};
+use crate::lsm::vector_index::{LEVEL, TREE_LEVEL};
 use crate::lsm::{IndexedRows, VectorIndex};
 use crate::types::DistanceMetric;
-use crate::vector::leaves::Directory;
+use crate::vector::leaves::{Directory, Tree};
+
+pub use crate::lsm::segment::LeafLocation;
 
 /// Collects the checksums of the leaves as they are written, and encodes the directory file.
 #[derive(Debug, Default)]
@@ -59,20 +61,20 @@ pub struct LeafDirectory {
     pub directory: Arc<Directory>,
     /// The crc32c of each leaf.
     checksums: Vec<u32>,
-    /// The offset of each file of leaves within all leaves.
-    file_starts: Vec<u64>,
+    files: LeafFiles,
 }
 
-/// The place of a leaf.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeafLocation {
-    /// The position of its file in [`VectorIndex::leaves`].
-    pub file: usize,
-    /// The bytes in that file.
-    pub range: Range<u64>,
-    /// The crc32c of those bytes.
-    pub checksum: u32,
+/// The decoded root of a tree.
+#[derive(Debug)]
+pub struct TreeRoot {
+    /// The means of the groups, and the pages that are loaded.
+    pub tree: Arc<Tree>,
+    files: LeafFiles,
 }
+
+/// The offset of each file of leaves within all leaves.
+#[derive(Debug)]
+struct LeafFiles(Vec<u64>);
 
 impl LeafDirectory {
     /// Decodes the directory file of `index`; `None` if no row has a vector.
@@ -93,49 +95,106 @@ impl LeafDirectory {
         }
         let checksums = cursor.bytes(n_leaves.saturating_mul(4))?;
         let directory_bytes = payload.get(4 + checksums.len()..).unwrap_or_default();
-        let directory = Directory::from_bytes(metric, dims, directory_bytes).map_err(|error| {
-            let error = error.within(&format!("object `{key}`"));
-            error.with_fact(Fact::Object(key.into()))
-        })?;
+        let directory = Directory::from_bytes(metric, dims, directory_bytes)
+            .map_err(|error| in_object(error, key))?;
         if directory.leaves() != n_leaves {
             return Err(corrupt(key, "leaves", n_leaves, directory.leaves()));
         }
-        let (mut file_starts, mut leaf_bytes) = (Vec::new(), 0_u64);
-        for file in &index.leaves {
-            file_starts.push(leaf_bytes);
-            leaf_bytes = leaf_bytes.saturating_add(file.bytes);
-        }
-        if directory.leaf_bytes() != leaf_bytes {
-            return Err(corrupt(
-                key,
-                "bytes of leaves",
-                leaf_bytes,
-                directory.leaf_bytes(),
-            ));
-        }
         let checksums = checksums.as_chunks().0.iter();
         Ok(Some(Self {
+            files: LeafFiles::new(index, directory.leaf_bytes())?,
             directory: Arc::new(directory),
             checksums: checksums.map(|sum| u32::from_le_bytes(*sum)).collect(),
-            file_starts,
         }))
     }
 
     /// Locates a leaf; `None` if it is empty or there is no such leaf.
     pub fn locate(&self, leaf: u32) -> Option<LeafLocation> {
         let checksum = *self.checksums.get(leaf as usize)?;
-        let range = Some(self.directory.range(leaf)).filter(|range| !range.is_empty())?;
-        let files_before = self
-            .file_starts
-            .partition_point(|start| *start <= range.start);
-        let file = files_before.checked_sub(1)?;
-        let start = self.file_starts.get(file)?;
+        self.files.locate(self.directory.range(leaf), checksum)
+    }
+}
+
+impl TreeRoot {
+    /// Encodes the file of a root.
+    pub fn seal(root: &[u8]) -> Vec<u8> {
+        frame::seal_at(ObjectKind::VectorTree, TREE_LEVEL, root)
+    }
+
+    /// Decodes the root of `index`. Errors: `Corrupted` naming the file; `Unavailable` for an unknown format.
+    pub fn decode(
+        index: &VectorIndex,
+        metric: DistanceMetric,
+        dims: usize,
+        bytes: &[u8],
+    ) -> Result<Self> {
+        let key = index.key();
+        let payload = open(key, ObjectKind::VectorTree, bytes)?;
+        let tree =
+            Tree::from_bytes(metric, dims, payload).map_err(|error| in_object(error, key))?;
+        let pages = index.tree.iter().flat_map(|tree| &tree.pages);
+        if !pages.map(|file| &file.bytes).eq(tree.partition_bytes()) {
+            return Err(corrupt(
+                key,
+                "partitions",
+                "those of its files of pages",
+                "others",
+            ));
+        }
+        let leaf_bytes = tree
+            .leaf(tree.outlier_leaf())
+            .map_or(0, |(range, _)| range.end);
+        Ok(Self {
+            files: LeafFiles::new(index, leaf_bytes)?,
+            tree: Arc::new(tree),
+        })
+    }
+
+    /// Locates a leaf; `None` if it is empty or its page is not loaded.
+    pub fn locate(&self, leaf: u32) -> Option<LeafLocation> {
+        let (range, checksum) = self.tree.leaf(leaf)?;
+        self.files.locate(range, checksum)
+    }
+}
+
+impl LeafFiles {
+    /// Errors: `Corrupted` unless the files have `leaf_bytes`.
+    fn new(index: &VectorIndex, leaf_bytes: u64) -> Result<Self> {
+        let (mut starts, mut file_bytes) = (Vec::new(), 0_u64);
+        for file in &index.leaves {
+            starts.push(file_bytes);
+            file_bytes = file_bytes.saturating_add(file.bytes);
+        }
+        if leaf_bytes != file_bytes {
+            return Err(corrupt(
+                index.key(),
+                "bytes of leaves",
+                file_bytes,
+                leaf_bytes,
+            ));
+        }
+        Ok(Self(starts))
+    }
+
+    fn locate(&self, range: Range<u64>, checksum: u32) -> Option<LeafLocation> {
+        let file = self
+            .0
+            .partition_point(|start| *start <= range.start)
+            .checked_sub(1)?;
+        let start = self.0.get(file).filter(|_| !range.is_empty())?;
         Some(LeafLocation {
             file,
             range: range.start - start..range.end - start,
             checksum,
         })
     }
+}
+
+/// Names the file whose bytes an error is about.
+pub fn in_object(error: Error, key: &str) -> Error {
+    error
+        .within(&format!("object `{key}`"))
+        .with_fact(Fact::Object(key.into()))
 }
 
 /// A row of a segment, and its number in an index.
@@ -209,7 +268,7 @@ pub fn decode_row_map(
     Ok(entries)
 }
 
-/// Names the kind of a file of a vector index, and verifies it unless it holds leaves, whose checksums are in the directory.
+/// Names the kind of a file of a vector index, and verifies it unless it holds leaves or pages, whose checksums are in the directory.
 ///
 /// Errors: `Corrupted`; `Unavailable` for an unknown format.
 pub fn identify(key: &str, bytes: &[u8]) -> Result<&'static str> {
@@ -217,6 +276,8 @@ pub fn identify(key: &str, bytes: &[u8]) -> Result<&'static str> {
         Ok("leaves")
     } else if frame::is_complete(ObjectKind::RowMap, bytes) {
         open(key, ObjectKind::RowMap, bytes).map(|_| "row map")
+    } else if frame::is_complete(ObjectKind::VectorTree, bytes) {
+        open(key, ObjectKind::VectorTree, bytes).map(|_| "root")
     } else {
         open(key, ObjectKind::VectorDirectory, bytes).map(|_| "directory")
     }
@@ -224,7 +285,15 @@ pub fn identify(key: &str, bytes: &[u8]) -> Result<&'static str> {
 
 fn open<'a>(key: &str, kind: ObjectKind, bytes: &'a [u8]) -> Result<&'a [u8]> {
     let (level, payload) = frame::open_any(key, kind, bytes)?;
-    frame::check_level(key, level, LEVEL)?;
+    frame::check_level(
+        key,
+        level,
+        if kind == ObjectKind::VectorTree {
+            TREE_LEVEL
+        } else {
+            LEVEL
+        },
+    )?;
     Ok(payload)
 }
 
@@ -247,6 +316,7 @@ mod tests {
                 live_rows: rows,
                 directory: file.clone(),
                 leaves: Vec::new(),
+                tree: None,
             }),
             rows,
             numbering: RowNumbers::Mapped(file),

@@ -26,6 +26,7 @@ mod select;
 mod sieve;
 mod sorted;
 mod sparse;
+pub mod tenants;
 mod term;
 #[cfg(test)]
 mod tests;

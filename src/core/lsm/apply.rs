@@ -259,6 +259,7 @@ impl State {
         segment.stats = built.stats.clone();
         segment.unindexed.clone_from(&built.unindexed);
         segment.texts.clone_from(&built.texts);
+        segment.tenant = built.tenant;
         self.end_claim(claim);
         ApplyOutcome::Effective
     }

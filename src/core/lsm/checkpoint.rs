@@ -39,6 +39,7 @@ pub struct Checkpoint {
     /// The settings that a copy inherits.
     pub config: BTreeMap<String, String>,
     /// The segments, ascending by id.
+    #[serde(with = "super::segment_list")]
     pub segments: Vec<Arc<Segment>>,
 }
 

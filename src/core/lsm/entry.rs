@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::checkpoint::{self, Checkpoint, Parent, RestoreSource, Snapshot};
 use super::load::{self, Load};
 use super::segment::{DeletionUpdate, IndexUpdate, Segment, SegmentId};
+use super::segment_list;
 use super::types::{Link, MergeInput, Rotation};
 use super::vector_index::{self, BuiltVectorIndex};
 use crate::types::sequence::hex16;
@@ -150,7 +151,7 @@ pub enum Entry {
         /// The segments to remove: exactly those named in the claim.
         inputs: Vec<MergeInput>,
         /// The segments to add; empty if no row was live.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[serde(default, skip_serializing_if = "Vec::is_empty", with = "segment_list")]
         outputs: Vec<Segment>,
     },
     /// Replaces a segment's index file.
@@ -266,7 +267,9 @@ impl Entry {
     /// The format level that a reader must support.
     pub fn level(&self) -> u16 {
         match self {
-            Self::Write(write) if write.load.is_some() => load::LEVEL,
+            Self::Write(WriteEntry {
+                load: Some(load), ..
+            }) => load::LEVEL.max(vector_index::required_level(load.segments.iter())),
             Self::Write(WriteEntry {
                 schema: Some(schema),
                 ..
@@ -285,8 +288,15 @@ impl Entry {
             } if schema.level() >= NamespaceSchema::OPTIONAL_VECTORS_LEVEL => schema.level(),
             Self::Fork { checkpoint, .. } | Self::Restore { checkpoint, .. } => checkpoint.level(),
             Self::Snapshots { .. } => checkpoint::LEVEL,
-            Self::Compact { outputs, .. } => vector_index::required_level(outputs.iter()),
-            Self::VectorIndex { .. } | Self::DropVectorIndex { .. } => vector_index::LEVEL,
+            Self::Flush { segments, .. }
+            | Self::Compact {
+                outputs: segments, ..
+            } => vector_index::required_level(segments.iter()),
+            Self::IndexBuild { built, .. } if built.tenant.is_some() => {
+                NamespaceSchema::TENANT_LEVEL
+            }
+            Self::VectorIndex { built, .. } => built.index.level(),
+            Self::DropVectorIndex { .. } => vector_index::LEVEL,
             Self::SetLevel { level } if *level >= checkpoint::LEVEL.into() => checkpoint::LEVEL,
             _ => 1,
         }

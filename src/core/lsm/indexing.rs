@@ -11,7 +11,7 @@ use crate::types::{Analysis, AttrId, NamespaceSchema, limits};
 /// Retry delay suggested to a query rejected for a missing index.
 const RETRY_AFTER_MS: u64 = 5_000;
 
-/// The live segments that have values but no index for a filterable or full-text attribute, ascending by id.
+/// The live segments that have values but no index for a filterable, full-text or tenant attribute, ascending by id.
 pub fn lacking(state: &State) -> impl Iterator<Item = &Arc<Segment>> {
     let has_any = state
         .segments
@@ -22,10 +22,15 @@ pub fn lacking(state: &State) -> impl Iterator<Item = &Arc<Segment>> {
     } else {
         BTreeSet::new()
     };
+    let tenant = state
+        .schema
+        .tenant()
+        .filter(|_| !state.schema.vectors().is_empty());
     let segments = state.segments.iter();
     segments.filter(move |segment| {
         let mut texts = state.schema.texts();
         segment.lacks_index(&filterable_attrs)
+            || (tenant.is_some() && segment.tenant != tenant)
             || texts.any(|(attr, text)| !segment.serves_text(attr, &text.analysis))
     })
 }
@@ -146,6 +151,7 @@ mod tests {
                 rows: *rows,
                 unindexed: unindexed.iter().copied().map(AttrId).collect(),
                 texts: None,
+                tenant: None,
                 deletions: Deletions {
                     rows: *gone,
                     ..Deletions::default()

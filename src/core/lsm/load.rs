@@ -25,6 +25,7 @@ pub struct Load {
     /// The `write` claim under which the files were uploaded.
     pub claim: WalSeq,
     /// The new segments, ascending by id. An id that several have is live only in the last, and in none if the entry has its row.
+    #[serde(with = "super::segment_list")]
     pub segments: Vec<Segment>,
     /// Rows of older segments that the load replaces.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -47,8 +48,11 @@ pub struct LoadJob {
     pub segment_bytes: u64,
     /// The largest segment, in rows.
     pub segment_rows: u64,
-    /// The most rows that one vector index may cover; 0 without vectors.
+    /// The most rows that one worker indexes by itself; 0 without vectors.
     pub index_rows: u64,
+    /// Whether more rows get a tree, and not several indexes.
+    #[serde(default)]
+    pub builds_trees: bool,
     /// A segment that is never published, and whose centroids the others reuse.
     pub sample: Option<Segment>,
 }

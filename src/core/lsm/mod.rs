@@ -22,11 +22,13 @@ pub mod probe;
 mod proof;
 mod receipt;
 pub mod segment;
+mod segment_list;
 pub mod settings;
 pub mod state;
 pub mod tail;
 #[cfg(test)]
 mod tests;
+pub mod tree_build;
 pub mod truncate;
 mod types;
 pub mod vector_index;
@@ -43,7 +45,7 @@ pub use probe::{Probe, ProbeEvent, ProbeStep};
 pub use proof::Proof;
 pub use segment::{
     BitmapLocation, DeletionUpdate, Deletions, IndexUpdate, IndexedRows, RowNumbers, Segment,
-    SegmentId, VectorIndex,
+    SegmentId, TreeFiles, VectorIndex,
 };
 pub use state::{Anchor, ApplyOutcome, State};
 pub use tail::{Chunk, Tail, TailLookup, TailView, TouchedIds, UNMERGED_TEXT_CHUNK_ROWS_MIN};

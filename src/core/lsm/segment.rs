@@ -1,5 +1,6 @@
 //! Metadata of live segments: their files, deleted rows and vector indexes.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,9 @@ pub struct Segment {
     /// Text indexes in `index`; `None` if the file predates text indexes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub texts: Option<TextIndexes>,
+    /// The attribute by whose values `index` orders a copy of its codes, where it has such codes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<AttrId>,
     /// Deleted rows.
     #[serde(default, skip_serializing_if = "Deletions::is_none")]
     pub deletions: Deletions,
@@ -71,7 +75,7 @@ impl Segment {
 pub struct VectorIndex {
     /// The vector attribute.
     pub attribute: AttrId,
-    /// The index numbers its rows from 0 to below this. It includes the [room](Self::room) for appended rows.
+    /// The index numbers its rows from 0 to below this. Unless it is a tree, this includes the [room](Self::room) for appended rows.
     pub numbers: u32,
     /// Rows that were live when it was built, or the policy's estimate of them if that was lower.
     pub live_rows: u64,
@@ -79,6 +83,31 @@ pub struct VectorIndex {
     pub directory: ObjectRef,
     /// The files of leaves, in order.
     pub leaves: Vec<ObjectRef>,
+    /// Present if it is a tree, whose root `directory` then is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tree: Option<TreeFiles>,
+}
+
+/// The further metadata of an index that is a tree.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TreeFiles {
+    /// The file of pages of each partition; at least one.
+    pub pages: Vec<ObjectRef>,
+    /// The rows that may still be appended before it is trained again.
+    pub room: u64,
+}
+
+/// The place of a leaf.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LeafLocation {
+    /// The position of its file in [`VectorIndex::leaves`].
+    pub file: usize,
+    /// The bytes in that file.
+    pub range: Range<u64>,
+    /// The crc32c of those bytes.
+    pub checksum: u32,
 }
 
 impl VectorIndex {
@@ -89,7 +118,26 @@ impl VectorIndex {
 
     /// The number of rows that may still be appended before it is trained again.
     pub fn room(&self) -> u64 {
-        u64::from(self.numbers).saturating_sub(Self::numbers_for(self.live_rows, 0).into())
+        match &self.tree {
+            Some(tree) => tree.room,
+            None => {
+                u64::from(self.numbers).saturating_sub(Self::numbers_for(self.live_rows, 0).into())
+            }
+        }
+    }
+
+    /// The size of all leaves.
+    pub fn leaf_bytes(&self) -> u64 {
+        self.leaves.iter().map(|file| file.bytes).sum()
+    }
+
+    /// The files of the index itself, without row maps.
+    pub fn files(&self) -> impl Iterator<Item = &ObjectRef> {
+        let pages = self.tree.iter().flat_map(|tree| &tree.pages);
+        [&self.directory]
+            .into_iter()
+            .chain(&self.leaves)
+            .chain(pages)
     }
 
     /// The numbers of an index with some room. Half as many again as are live are set aside, or deleted rows would count as room.
@@ -114,15 +162,14 @@ pub struct IndexedRows {
 impl IndexedRows {
     /// The files of the index, and the row map if there is one.
     pub fn files(&self) -> impl Iterator<Item = &ObjectRef> {
-        let row_map = match &self.numbering {
+        self.index.files().chain(self.row_map())
+    }
+
+    pub(super) fn row_map(&self) -> Option<&ObjectRef> {
+        match &self.numbering {
             RowNumbers::From(_) => None,
             RowNumbers::Mapped(file) => Some(file),
-        };
-        let index = &self.index;
-        [&index.directory]
-            .into_iter()
-            .chain(&index.leaves)
-            .chain(row_map)
+        }
     }
 }
 
@@ -206,4 +253,7 @@ pub struct IndexUpdate {
     /// Text indexes in `index`; `None` if the file predates text indexes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub texts: Option<TextIndexes>,
+    /// The tenant attribute, as in `Segment`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<AttrId>,
 }

@@ -74,7 +74,11 @@ pub struct State {
     /// Rows up to here live in segments.
     pub flushed_seq: WalSeq,
     /// Live segments, ascending by id.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        with = "super::segment_list"
+    )]
     pub segments: Vec<Arc<Segment>>,
     /// Blocks from that of `flushed_seq + 1` to the present one; empty only before the first slot.
     pub blocks: Vec<Block>,

@@ -150,6 +150,7 @@ pub(super) fn segment(claim: u64, n: u32) -> Segment {
         },
         unindexed: Vec::new(),
         texts: None,
+        tenant: None,
         vector_indexes: Vec::new(),
         deletions: Deletions::default(),
     }
@@ -274,6 +275,7 @@ fn unindexed() -> State {
         index: object(&format!("old{n}")),
         unindexed: vec![AttrId(7)],
         texts: None,
+        tenant: None,
         ..segment(2, n)
     };
     let applied = step(
@@ -301,6 +303,7 @@ fn build(claim: u64, n: u32, base: &str) -> Entry {
         stats: segment(2, n).stats,
         unindexed: Vec::new(),
         texts: None,
+        tenant: None,
     };
     Entry::IndexBuild {
         claim: WalSeq(claim),
@@ -329,6 +332,7 @@ fn index_build_replaces_the_index_of_its_segment_alone() {
         },
         unindexed: Vec::new(),
         texts: None,
+        tenant: None,
         vector_indexes: Vec::new(),
         deletions: state.segments[0].deletions.clone(),
         ..(*before[0]).clone()

@@ -13,10 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use super::segment::{IndexedRows, RowNumbers, Segment, SegmentId, VectorIndex};
 use super::state::{ApplyOutcome, State};
-use crate::types::{AttrId, ObjectRef, WalSeq};
+use crate::types::{AttrId, NamespaceSchema, ObjectRef, WalSeq};
 
 /// The format level that introduced vector indexes across segments.
 pub const LEVEL: u16 = 6;
+/// The format level that introduced trees.
+pub const TREE_LEVEL: u16 = 11;
 
 /// A segment's share of a new index.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -44,23 +46,49 @@ pub struct BuiltVectorIndex {
 }
 
 /// The format level that a list of segments requires.
-pub fn required_level<'a>(mut segments: impl Iterator<Item = &'a Segment>) -> u16 {
-    if segments.any(|segment| !segment.vector_indexes.is_empty()) {
-        LEVEL
-    } else {
-        1
-    }
+pub fn required_level<'a>(segments: impl Iterator<Item = &'a Segment>) -> u16 {
+    let level = |segment: &Segment| {
+        let levels = segment
+            .vector_indexes
+            .iter()
+            .map(|indexed| indexed.index.level());
+        levels
+            .chain(segment.tenant.map(|_| NamespaceSchema::TENANT_LEVEL))
+            .max()
+    };
+    segments.filter_map(level).max().unwrap_or(1)
 }
 
 /// The files of some segments, each once, although several may share a vector index.
 pub(super) fn distinct_objects(segments: &[Arc<Segment>]) -> impl Iterator<Item = &ObjectRef> {
-    let mut shared_keys = BTreeSet::new();
-    let shared_files = segments
-        .iter()
-        .flat_map(|segment| segment.vector_index_files())
-        .filter(move |file| shared_keys.insert(file.path.as_str()));
     let own_files = segments.iter().flat_map(|segment| segment.own_files());
-    own_files.chain(shared_files)
+    own_files.chain(vector_index_files(segments))
+}
+
+/// The files of the vector indexes of some segments, each once.
+fn vector_index_files(segments: &[Arc<Segment>]) -> impl Iterator<Item = &ObjectRef> {
+    let mut seen_keys = BTreeSet::new();
+    let all_indexed = segments.iter().flat_map(|segment| &segment.vector_indexes);
+    all_indexed.flat_map(move |indexed| {
+        let new_index = seen_keys
+            .insert(indexed.index.key())
+            .then_some(&*indexed.index);
+        new_index
+            .into_iter()
+            .flat_map(VectorIndex::files)
+            .chain(indexed.row_map())
+    })
+}
+
+impl VectorIndex {
+    /// The format level that a reader must support.
+    pub fn level(&self) -> u16 {
+        if self.tree.is_some() {
+            TREE_LEVEL
+        } else {
+            LEVEL
+        }
+    }
 }
 
 impl Segment {
@@ -111,13 +139,9 @@ impl State {
 
     /// The size of all files of the vector indexes.
     pub fn vector_index_bytes(&self) -> u64 {
-        let files = self
-            .segments
-            .iter()
-            .flat_map(|segment| segment.vector_index_files());
-        let sizes: std::collections::BTreeMap<&str, u64> =
-            files.map(|file| (file.path.as_str(), file.bytes)).collect();
-        sizes.values().sum()
+        vector_index_files(&self.segments)
+            .map(|file| file.bytes)
+            .sum()
     }
 
     /// Finds a file of a vector index by its key.
@@ -220,6 +244,7 @@ pub(super) mod tests {
             live_rows: rows.into(),
             directory: file(name.to_owned()),
             leaves: vec![file(format!("{name} leaves"))],
+            tree: None,
         })
     }
 

@@ -18,6 +18,15 @@ const ROOM_PERCENT: u64 = 150;
 /// The share of an index's rows, in percent, that must still be live. Searches scan the others in vain.
 const LIVE_PERCENT_MIN: u64 = 75;
 
+/// An index of up to this many partitions is built in one piece.
+const WHOLE_PARTITIONS: u64 = 2;
+/// An index from before trees becomes one if it has this many entries for each row that it may have. No new one does.
+const OVERSIZED_ENTRIES_PER_ROW: u64 = 8;
+/// The unused entries that even the smallest index may have.
+const PADDING_ENTRIES: u64 = 1_024;
+/// Bytes of an entry beside its signs.
+const ENTRY_EXTRA_BYTES: u64 = 12;
+
 /// The sizes of vector indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexSizes {
@@ -25,6 +34,16 @@ pub struct IndexSizes {
     pub min_rows: u64,
     /// Maximum rows of an index, unless one segment has more.
     pub max_rows: u64,
+    /// The rows of a partition; `None` if no trees are built.
+    pub partition_rows: Option<u64>,
+}
+
+impl IndexSizes {
+    /// The most rows of an index that is no tree.
+    pub fn whole_rows(self) -> u64 {
+        self.partition_rows
+            .map_or(self.max_rows, |rows| WHOLE_PARTITIONS * rows)
+    }
 }
 
 /// A planned build. It covers every row of its inputs that no remaining index covers.
@@ -70,8 +89,27 @@ impl<'a> Tier<'a> {
         })
     }
 
-    fn has_room_for(&self, rows: u64) -> bool {
-        !self.is_worn() && self.index.is_some_and(|index| rows <= index.room())
+    /// Whether it should be trained again even without new rows. Its leaves tell its size, since many rows may lack a vector.
+    fn is_due(&self, sizes: IndexSizes, dims: u64) -> bool {
+        let entry_bytes = dims.next_multiple_of(64) / 8 + ENTRY_EXTRA_BYTES;
+        let is_oversized = |index: &Arc<VectorIndex>| {
+            let n_entries = index.leaf_bytes() / entry_bytes;
+            index.tree.is_none()
+                && n_entries > OVERSIZED_ENTRIES_PER_ROW * sizes.whole_rows() + PADDING_ENTRIES
+        };
+        self.is_worn() || (sizes.partition_rows.is_some() && self.index.is_some_and(is_oversized))
+    }
+
+    fn has_room_for(&self, rows: u64, sizes: IndexSizes) -> bool {
+        let keeps_its_form = |index: &VectorIndex| match (&index.tree, sizes.partition_rows) {
+            (Some(_), partition_rows) => partition_rows.is_some(),
+            (None, None) => true,
+            (None, Some(_)) => self.live_rows + rows <= sizes.whole_rows(),
+        };
+        !self.is_worn()
+            && self
+                .index
+                .is_some_and(|index| rows <= index.room() && keeps_its_form(index))
     }
 }
 
@@ -102,16 +140,19 @@ pub fn pick_build(
 ) -> Option<IndexJob> {
     let mut attributes = state.schema.vectors().into_iter();
     attributes.find_map(|(_, attribute)| match attribute.kind {
-        AttributeType::Vector { dims, .. } => {
-            pick_for(state, attribute.id, sizes(dims as usize), &is_available)
-        }
+        AttributeType::Vector { dims, .. } => pick_for(
+            state,
+            (attribute.id, dims.into()),
+            sizes(dims as usize),
+            &is_available,
+        ),
         _ => None,
     })
 }
 
 fn pick_for(
     state: &State,
-    attribute: AttrId,
+    (attribute, dims): (AttrId, u64),
     sizes: IndexSizes,
     is_available: &dyn Fn(SegmentId) -> bool,
 ) -> Option<IndexJob> {
@@ -136,13 +177,13 @@ fn pick_for(
     tiers.insert(0, new_tier);
     let mut rows_below = 0_u64;
     for (position, tier) in tiers.iter().enumerate() {
-        let ratio = match tier.has_room_for(rows_below) {
+        let ratio = match tier.has_room_for(rows_below, sizes) {
             true => APPEND_RATIO,
             false => TIER_RATIO,
         };
         let is_within_ratio = tier.live_rows <= rows_below.saturating_mul(ratio) && position > 0;
         rows_below += tier.live_rows;
-        if (is_within_ratio || tier.is_worn())
+        if (is_within_ratio || tier.is_due(sizes, dims))
             && (sizes.min_rows..=sizes.max_rows).contains(&rows_below)
         {
             n_merged = position + 1;
@@ -165,7 +206,8 @@ fn pick_for(
     Some(IndexJob {
         attribute,
         inputs,
-        base: (largest_tier.index.cloned()).filter(|_| largest_tier.has_room_for(other_rows)),
+        base: (largest_tier.index.cloned())
+            .filter(|_| largest_tier.has_room_for(other_rows, sizes)),
         replaced: replaced.map(|index| index.key().to_owned()).collect(),
     })
 }
@@ -181,6 +223,7 @@ mod tests {
     const SIZES: IndexSizes = IndexSizes {
         min_rows: 100,
         max_rows: 50_000,
+        partition_rows: None,
     };
 
     /// Rows, deleted rows, and the name of the index, or an empty one. An index with a capital letter has its initial room.
@@ -264,6 +307,18 @@ mod tests {
         for (shapes, expected) in cases {
             let job = pick_build(&state(shapes), |_| SIZES, |_| true);
             assert_eq!(summary(job), expected, "{shapes:?}");
+        }
+    }
+
+    #[test]
+    fn whole_index_takes_appends_only_until_it_would_be_a_tree() {
+        let sizes = IndexSizes {
+            partition_rows: Some(5_300),
+            ..SIZES
+        };
+        for (n_new, expected) in [(600, "01A+A"), (601, "1"), (1_000, "01A")] {
+            let state = state(&[(10_000, 0, "A"), (n_new, 0, "")]);
+            assert_eq!(summary(pick_build(&state, |_| sizes, |_| true)), expected);
         }
     }
 

@@ -303,9 +303,7 @@ impl Catalog {
             if let Some(prefetch) = prefetch
                 && shared.bucket.kind() == StoreKind::Http
             {
-                shared
-                    .open_segments(&state, &prefetch.among(&state.segments))
-                    .await;
+                shared.open_segments(&state, &prefetch.among(&state)).await;
             }
         };
         let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), prefetch_segments);

@@ -104,6 +104,12 @@ impl Attribute {
         self
     }
 
+    /// Sets whether its values are tenants. A vector search for one then reads only that tenant's codes.
+    pub fn tenant(mut self, is_tenant: bool) -> Self {
+        self.0.tenant = Some(is_tenant);
+        self
+    }
+
     /// Sets whether comparisons and orders may use the attribute. On by default, except with full-text search, `regex` or `embed`.
     pub fn filterable(mut self, filterable: bool) -> Self {
         self.0.filterable = Some(filterable);

@@ -61,6 +61,7 @@ impl ContentHasher {
         );
         // Stores hold digests from before attributes had these options.
         let options = format!("{options:?}")
+            .replace(", tenant: None }", " }")
             .replace(", multi_vector: None }", " }")
             .replace(", embed: None }", " }");
         self.add_text(&format!("{selection:?}{options}"));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Engine;
 use crate::boxed;
 use crate::error::Result;
+use crate::lsm::tree_build::{LoadIndexing, TaskOutput, TreeTask};
 use crate::lsm::{LoadJob, Segment};
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
@@ -70,6 +71,31 @@ impl Engine {
         segments: Vec<Segment>,
     ) -> Result<Vec<Segment>> {
         distributed::index_segments(&self.open_live(name).await?, job, segments).await
+    }
+
+    /// Takes one step towards the vector indexes of a load with more than `index_rows` rows. Begin with its segments alone; then run
+    /// the tasks of the result, and pass it back with their outputs, until it has no tasks.
+    ///
+    /// Errors: as [`segment_writer`](Self::segment_writer). Cancel safe, but a step cannot be repeated once it has succeeded.
+    #[boxed]
+    pub async fn advance_load_index(
+        &self,
+        name: &NamespaceName,
+        job: &LoadJob,
+        indexing: LoadIndexing,
+    ) -> Result<LoadIndexing> {
+        distributed::advance_indexes(&self.open_live(name).await?, job, indexing).await
+    }
+
+    /// Runs a task of such a step, on any node. Errors: as [`segment_writer`](Self::segment_writer). Cancel safe.
+    #[boxed]
+    pub async fn run_load_index_task(
+        &self,
+        name: &NamespaceName,
+        job: &LoadJob,
+        task: &TreeTask,
+    ) -> Result<TaskOutput> {
+        distributed::run_index_task(&self.open_live(name).await?, job, task).await
     }
 
     /// Publishes the segments of a load in one commit, as an upsert of their rows in order. Repeating it is safe.

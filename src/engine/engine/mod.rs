@@ -58,6 +58,7 @@ pub use crate::history::{
     Commits, CopyReport, Location, Merge, MergeReport, OnConflict, Undo, UndoReport, Version,
     Versions,
 };
+pub use crate::lsm::tree_build::{LoadIndexing, TaskOutput, TreeTask};
 pub use crate::lsm::{LoadJob, Segment, Snapshot};
 pub use crate::maintain::{CompactionReport, FlushOutcome, GcReport};
 pub use crate::namespace::{

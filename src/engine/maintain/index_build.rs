@@ -274,6 +274,7 @@ async fn build_claimed(
         stats,
         unindexed,
         texts,
+        tenant,
     } = new_index;
     put_new(namespace, &key, file).await?;
     let new_index = Box::new(IndexUpdate {
@@ -284,6 +285,7 @@ async fn build_claimed(
         stats,
         unindexed,
         texts: Some(texts),
+        tenant,
     });
     let entry = Entry::IndexBuild {
         claim,

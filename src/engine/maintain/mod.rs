@@ -56,7 +56,9 @@ pub(crate) use self::truncate::{clean_log, delete_blocks_below, finish_log_clean
 pub(crate) use self::upload::{
     describe_segment, seal_tail, store_bitmap, store_deletions, upload_segment,
 };
-pub(crate) use self::vector_index::index_unpublished;
+pub(crate) use self::vector_index::{
+    advance_unpublished, index_unpublished, run_task, run_task_for_peer,
+};
 
 /// Starts the work that a commit left due. Call it before the next await, so that cancellation cannot skip it.
 pub(crate) fn after_commit(namespace: &Arc<Namespace>, due_work: DueAfterCommit) {

@@ -97,6 +97,7 @@ pub(crate) fn describe_segment(
         stats: sealed_segment.stats.clone(),
         unindexed: sealed_segment.unindexed.clone(),
         texts: Some(sealed_segment.texts.clone()),
+        tenant: sealed_segment.tenant,
         deletions: Deletions::default(),
         vector_indexes: Vec::new(),
     }

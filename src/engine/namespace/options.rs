@@ -138,13 +138,20 @@ impl EngineOptions {
 
     /// The sizes of the vector indexes that this node builds; `None` if its format level has none.
     pub(crate) fn vector_index_sizes(&self) -> Option<impl Fn(usize) -> IndexSizes + Copy + use<>> {
-        let (memory, min_rows) = (
-            self.vector_index.build_memory(),
-            self.vector_index.min_rows.max(1),
-        );
-        (self.format_level >= vector_index::LEVEL).then_some(move |dims| IndexSizes {
-            min_rows,
-            max_rows: BuildOptions::max_rows_at(memory, dims).into(),
+        let (options, level) = (self.vector_index, self.format_level);
+        (level >= vector_index::LEVEL).then_some(move |dims| {
+            let (memory, has_trees) = (options.build_memory(), level >= vector_index::TREE_LEVEL);
+            let partition_rows = options
+                .partition_rows
+                .min((BuildOptions::max_partition_rows(memory, dims) / 2).into());
+            IndexSizes {
+                min_rows: options.min_rows.max(1),
+                max_rows: match has_trees {
+                    true => limits::VECTOR_INDEX_ROWS_MAX,
+                    false => BuildOptions::max_rows_at(memory, dims).into(),
+                },
+                partition_rows: has_trees.then_some(partition_rows.max(1)),
+            }
         })
     }
 
@@ -229,6 +236,8 @@ pub struct VectorIndexOptions {
     pub min_rows: u64,
     /// Working memory of a build, bytes.
     pub build_bytes: u64,
+    /// Rows in a partition, if `build_bytes` allows so many. An index of up to twice as many is built in one piece.
+    pub partition_rows: u64,
     /// Time for which the segments must stay unchanged before a build, in milliseconds.
     pub quiet_ms: u64,
 }
@@ -244,6 +253,7 @@ impl Default for VectorIndexOptions {
         Self {
             min_rows: limits::VECTOR_INDEX_ROWS_MIN,
             build_bytes: limits::VECTOR_INDEX_BUILD_BYTES,
+            partition_rows: limits::VECTOR_INDEX_PARTITION_ROWS,
             quiet_ms: limits::VECTOR_INDEX_QUIET_MS,
         }
     }

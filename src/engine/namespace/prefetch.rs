@@ -1,10 +1,10 @@
 //! Chooses what a query fetches from a remote store while its namespace is being opened. Pure.
 
-use std::sync::Arc;
-
 use crate::filter::{self, BoundFilter};
+use crate::format::segment::id_filter_lead;
+use crate::index::tenants::Tenants;
 use crate::index::{self, IndexCoverage};
-use crate::lsm::Segment;
+use crate::lsm::{Segment, State};
 use crate::query::request::{QueryRequest, RankBy, Subquery};
 use crate::types::{AttrId, NamespaceSchema};
 
@@ -17,6 +17,9 @@ const GUESSED_BYTES_MAX: u64 = 5 << 19;
 
 /// The same for the clusters of a segment without a vector index, if most rows have one. Its directory takes a round trip anyway.
 const GUESSED_BYTES_BESIDE_INDEX_MAX: u64 = 1 << 20;
+
+/// The same for id filters. They save a round trip if the log turns out to have more writes than the hint.
+const GUESSED_ID_FILTER_BYTES_MAX: u64 = 2 << 20;
 
 /// The indexes that a request will read first.
 #[derive(Debug, Default)]
@@ -31,6 +34,8 @@ pub(crate) struct Prefetch {
     are_leads_small: bool,
     /// Whether vector indexes cover most rows of those searches.
     is_mostly_indexed: bool,
+    /// Whether the id filters come with the footers.
+    reads_id_filters: bool,
 }
 
 impl Prefetch {
@@ -39,12 +44,23 @@ impl Prefetch {
             reads_attributes: request.policy.is_some(),
             ..Self::default()
         };
+        let names_tenants = |filter| {
+            filter::bind(filter, schema).is_ok_and(|filter| Tenants::of(&filter, schema).is_some())
+        };
+        let key_filter = request
+            .policy
+            .as_ref()
+            .and_then(|policy| policy.filter.as_ref());
         for subquery in &request.asks {
             let attribute =
                 approximate_attribute(subquery.base()).and_then(|name| schema.get(name));
-            prefetch
-                .vector_attributes
-                .extend(attribute.map(|attribute| attribute.id));
+            // A tenant has codes of its own.
+            let mut filters = subquery.filter().into_iter().chain(key_filter);
+            if schema.tenant().is_none() || !filters.any(names_tenants) {
+                prefetch
+                    .vector_attributes
+                    .extend(attribute.map(|attribute| attribute.id));
+            }
             if attribute.is_none() || matches!(subquery, Subquery::Search(_)) {
                 prefetch.reads_attributes = true;
             } else if let Some(filter) = subquery.filter() {
@@ -55,10 +71,22 @@ impl Prefetch {
         prefetch
     }
 
-    /// Leaves out what is too large to fetch on a guess from these segments.
+    /// Leaves out what is too large to fetch on a guess from the segments of a state.
     #[must_use]
-    pub(crate) fn among(mut self, segments: &[Arc<Segment>]) -> Self {
-        let leads = segments.iter().map(|segment| segment.footer.lead);
+    pub(crate) fn among(mut self, state: &State) -> Self {
+        let segments = &state.segments;
+        let id_filter_bytes: u64 = segments
+            .iter()
+            .map(|segment| id_filter_lead(segment.rows, segment.footer))
+            .sum();
+        let has_tail = state
+            .batches
+            .back()
+            .is_some_and(|(seq, _)| *seq > state.flushed_seq);
+        // A filtered search has few bytes to spare.
+        self.reads_id_filters = has_tail
+            || (id_filter_bytes <= GUESSED_ID_FILTER_BYTES_MAX && self.vector_filters.is_empty());
+        let leads = segments.iter().map(|segment| index_lead(segment));
         self.are_leads_small = leads.sum::<u64>() <= GUESSED_BYTES_MAX;
         self.reads_attributes &= self.are_leads_small;
         let n_rows: u64 = segments.iter().map(|segment| segment.rows).sum();
@@ -71,20 +99,37 @@ impl Prefetch {
         self
     }
 
+    /// The bytes to fetch before a segment's footer.
+    pub(crate) fn lead(&self, segment: &Segment) -> u64 {
+        match (self.needs_lead(segment), self.reads_id_filters) {
+            (true, _) => segment.footer.lead,
+            (false, true) => id_filter_lead(segment.rows, segment.footer),
+            (false, false) => 0,
+        }
+    }
+
     /// Whether the bytes before a segment's footer are of use: its attribute indexes and its own clusters. A broad filter needs
     /// no clusters, and reads just its own attributes beside the leaves.
-    pub(crate) fn needs_lead(&self, segment: &Segment) -> bool {
+    fn needs_lead(&self, segment: &Segment) -> bool {
         let mut attributes = self.vector_attributes.iter();
         let is_narrow = |filter| {
             predicted_selectivity(segment, filter) * (PROBED_SELECTIVITY_DIVISOR as f64) < 1.0
         };
         let is_worth_guessing =
-            !self.is_mostly_indexed || segment.footer.lead <= GUESSED_BYTES_BESIDE_INDEX_MAX;
+            !self.is_mostly_indexed || index_lead(segment) <= GUESSED_BYTES_BESIDE_INDEX_MAX;
         self.reads_attributes
             || (self.are_leads_small && self.vector_filters.iter().any(is_narrow))
             || (is_worth_guessing
                 && attributes.any(|attribute| segment.rows_without_index(*attribute) > 0))
     }
+}
+
+/// The bytes of indexes before a segment's footer and its id filter.
+fn index_lead(segment: &Segment) -> u64 {
+    segment
+        .footer
+        .lead
+        .saturating_sub(id_filter_lead(segment.rows, segment.footer))
 }
 
 /// The share of a segment's rows that match a filter, judging by its statistics alone.

@@ -10,7 +10,7 @@ use crate::fleet::messages::{DelegatedJob, PeerRequest};
 use crate::lsm::settings;
 use crate::peers::Shards;
 use crate::runtime::clock::within_ms;
-use crate::segment::leaves_fit;
+use crate::segment::{VectorIndexReader, leaves_fit};
 use crate::types::lock::Mutex;
 
 /// The time after which an indexer is reminded of a job that is still due, milliseconds.
@@ -73,9 +73,7 @@ impl Namespace {
                 striped_files: segments
                     .map(|segment| (segment.parquet.hash, segment.rows, segment.parquet.bytes))
                     .collect(),
-                whole_items: indexes
-                    .map(|reader| (reader.index().directory.hash as u64, reader.leaf_bytes()))
-                    .collect(),
+                whole_items: indexes.flat_map(VectorIndexReader::shard_items).collect(),
             };
             shards.placement.balance(loads, &mut self.balance.lock());
         }

@@ -69,6 +69,7 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         vector_index: VectorIndexOptions {
             min_rows: settings.vector_index.min_rows,
             build_bytes: settings.vector_index.build_bytes,
+            partition_rows: settings.vector_index.partition_rows,
             ..VectorIndexOptions::default()
         },
         gc: gc_options(&settings.gc),

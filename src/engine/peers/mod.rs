@@ -143,6 +143,15 @@ impl Fleet {
         self.preferred(name, |role| role == ServerRole::Indexer)
     }
 
+    /// The other indexers that answer.
+    pub(crate) fn indexers(&self) -> Vec<Arc<Peer>> {
+        let peers = self.peers.load();
+        let indexers = peers
+            .iter()
+            .filter(|peer| peer.record.role == ServerRole::Indexer && peer.is_available());
+        indexers.cloned().collect()
+    }
+
     fn preferred(
         &self,
         name: &NamespaceName,

@@ -115,6 +115,7 @@ mod tests {
             },
             unindexed: Vec::new(),
             texts: None,
+            tenant: None,
             vector_indexes: Vec::new(),
             deletions: Default::default(),
         }

@@ -63,7 +63,7 @@ pub(crate) use self::fetch::stored_documents;
 pub(crate) use self::matching::{count_matching, matching_ids};
 pub(crate) use self::precheck::{QueryViews, model_switch_error};
 pub(crate) use self::scan::policy::visible_schema;
-pub(crate) use self::shards::leaf::{answer_rerank, answer_scan};
+pub(crate) use self::shards::leaf::{answer_leaves, answer_rerank, answer_scan};
 
 /// The execution of one query request.
 pub(crate) struct QueryRunner<'a> {

@@ -2,6 +2,7 @@
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -9,7 +10,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::reader::{OpenSegment, SegmentReader};
 use crate::boxed;
 use crate::error::Result;
-use crate::format::segment::{IdBlock, IdRead};
+use crate::format::segment::{IdBlock, IdFilter, IdRead};
 use crate::store::StoreKind;
 use crate::store::cache::Admission;
 use crate::types::{DocId, limits};
@@ -22,6 +23,8 @@ const ID_GAPS_BYTES: u64 = 512 << 10;
 const ID_FETCH_CONCURRENCY: usize = 2;
 /// The cost of looking up an id, in bytes of a scan.
 const ID_LOOKUP_BYTES: u64 = 1 << 10;
+/// The bytes that an id costs without the filter: its block.
+const UNFILTERED_ID_BYTES: u64 = 8 << 10;
 /// Maximum id blocks to prefetch speculatively.
 const PREFETCH_ID_BLOCKS_MAX: usize = 32;
 
@@ -59,10 +62,13 @@ impl SegmentReader {
             return Ok(rows);
         }
         let files = self.open_cached().await?;
-        let footer = Arc::clone(&files.footer);
+        let (footer, filter) = (
+            Arc::clone(&files.footer),
+            self.outer_id_filter(&files, ids_in_bounds.len()).await?,
+        );
         let (ids_in_bounds, reads) = self
             .run_sized(ids_in_bounds.len() as u64 * ID_LOOKUP_BYTES, move || {
-                let reads = footer.id_reads(&ids_in_bounds);
+                let reads = footer.id_reads_through(&ids_in_bounds, filter.as_deref());
                 (Arc::new(ids_in_bounds), reads)
             })
             .await?;
@@ -89,6 +95,40 @@ impl SegmentReader {
             }
         }
         Ok(rows)
+    }
+
+    /// The id filter that a footer leaves out, unless the blocks of `n_ids` and of the earlier lookups are fewer bytes.
+    #[boxed]
+    async fn outer_id_filter(
+        &self,
+        files: &OpenSegment,
+        n_ids: usize,
+    ) -> Result<Option<Arc<IdFilter>>> {
+        let Some(range) = files.footer.id_filter_range() else {
+            return Ok(None);
+        };
+        let (cache, key) = (self.cache(), || {
+            Arc::from(format!("{}#ids.filter", self.path()))
+        });
+        if let Some(filter) = cache.decoded_by((self.shortcuts(), 0), key) {
+            return Ok(Some(filter));
+        }
+        let n_unfiltered = files
+            .n_unfiltered_ids
+            .fetch_add(n_ids as u64, Ordering::Relaxed)
+            + n_ids as u64;
+        if n_unfiltered * UNFILTERED_ID_BYTES < range.end - range.start
+            && !cache.holds(&files.index, &range)
+        {
+            return Ok(None);
+        }
+        let (bytes, path) = (
+            self.index_source(files, range).await?,
+            Arc::clone(self.path()),
+        );
+        let filter = Arc::new(self.run(move || IdFilter::decode(&path, &bytes)).await??);
+        cache.keep_decoded(&key(), Arc::clone(&filter), filter.memory_bytes() as u64);
+        Ok(Some(filter))
     }
 
     /// Searches id blocks; returns (index into `ids`, row) pairs.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -19,6 +20,11 @@ use crate::runtime::ComputePool;
 use crate::store::cache::{Admission, Assembly, BlockCache, CachedFile, Purpose, Shortcuts};
 use crate::store::{Bucket, StoreKind};
 use crate::types::limits;
+
+/// A Parquet file from this size on belongs to a namespace whose first query is short of bytes rather than of requests.
+const LARGE_FILE_BYTES: u64 = 64 << 20;
+/// In such a file, only vectors at most this far apart share a request.
+const NARROW_GAP_BYTES: u64 = 32 << 10;
 
 /// Reads one segment. The footer lives in the cache and may be evicted between uses.
 #[derive(Clone, ThreadSafe)]
@@ -51,6 +57,9 @@ pub(super) struct OpenSegment {
     pub(super) index: Arc<CachedFile>,
     /// The offsets of the id blocks whose order has been validated, which costs a hundred times a lookup.
     pub(super) validated_id_blocks: crate::types::lock::Mutex<BTreeSet<u64>>,
+    /// The lookups of ids that went without the id filter, and the reads of vectors.
+    pub(super) n_unfiltered_ids: AtomicU64,
+    pub(super) n_vector_reads: AtomicU64,
 }
 
 impl SegmentReader {
@@ -113,7 +122,12 @@ impl SegmentReader {
 
     /// Like [`Self::footer`], but leaves out the attribute indexes and clusters that would come with it from a remote store.
     pub async fn footer_alone(&self) -> Result<Arc<Footer>> {
-        Ok(Arc::clone(&self.open_with_lead(0).await?.footer))
+        self.footer_with_lead(0).await
+    }
+
+    /// Like [`Self::footer`], with only so many of the bytes before it.
+    pub async fn footer_with_lead(&self, lead: u64) -> Result<Arc<Footer>> {
+        Ok(Arc::clone(&self.open_with_lead(lead).await?.footer))
     }
 
     pub(super) fn open_cached(&self) -> impl Future<Output = Result<Arc<OpenSegment>>> {
@@ -287,6 +301,10 @@ impl SegmentReader {
             .await
     }
 
+    pub(super) fn is_large(&self) -> bool {
+        self.segment().parquet.bytes >= LARGE_FILE_BYTES
+    }
+
     /// Fetches ranges of the Parquet file that have checksums of their own.
     pub(super) async fn parquet_checksummed<F>(
         &self,
@@ -298,7 +316,10 @@ impl SegmentReader {
         F: Future<Output = Result<Vec<u32>>>,
     {
         let cache = &self.0.cache;
-        let gap_bytes = limits::CACHE_GAP_BYTES_MAX;
+        let gap_bytes = match self.is_large() {
+            true => NARROW_GAP_BYTES,
+            false => limits::CACHE_GAP_BYTES_MAX,
+        };
         cache
             .read_checksummed(&files.parquet, ranges, gap_bytes, sums)
             .await
@@ -427,6 +448,8 @@ impl SegmentReader {
             parquet: Arc::new(parquet),
             index: Arc::new(index),
             validated_id_blocks: crate::types::lock::Mutex::default(),
+            n_unfiltered_ids: AtomicU64::new(0),
+            n_vector_reads: AtomicU64::new(0),
         })
     }
 }

@@ -52,6 +52,7 @@ pub(crate) async fn store(
         stats: sealed.stats,
         unindexed: sealed.unindexed.clone(),
         texts: None,
+        tenant: None,
         vector_indexes: Vec::new(),
         deletions: Deletions::default(),
     })

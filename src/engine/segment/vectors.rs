@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -10,8 +11,9 @@ use futures::stream::{self, BoxStream, StreamExt};
 use super::reader::{OpenSegment, SegmentReader};
 use crate::error::{Error, Fact, Result};
 use crate::filter::RowMask;
-use crate::format::segment::{Footer, VectorPage, VectorPages};
+use crate::format::segment::{Footer, TenantPiece, VectorPage, VectorPages};
 use crate::rows::vectors::decode;
+use crate::store::StoreKind;
 use crate::store::cache::{Admission, Purpose};
 use crate::types::{AttrId, VectorElement};
 use crate::vector::kernel::prefetch;
@@ -20,6 +22,9 @@ use crate::vector::kernel::prefetch;
 pub const VECTOR_WINDOW_BYTES: u64 = 2 << 20;
 /// Windows in flight: 8 MiB in total.
 const WINDOW_CONCURRENCY: usize = 4;
+/// The reads of a segment's vectors that fetch just their checksums, and how far apart those may be in one request.
+const EARLY_VECTOR_READS: u64 = 2;
+const CHECKSUM_GAP_BYTES: u64 = 12 << 10;
 
 /// The vectors of one page.
 #[derive(Debug, Clone)]
@@ -147,8 +152,10 @@ impl SegmentReader {
                 .map(|index| vector_ranges.checksums[index].clone());
             let (reader, files, checksums) = (self, &files, checksums.collect::<Vec<_>>());
             async move {
-                let sums = reader.index_ranges(files, &checksums, Admission::Keep);
-                let sums = sums.await?.into_iter();
+                let sums = reader
+                    .vector_checksums(files, &checksums)
+                    .await?
+                    .into_iter();
                 let sum = |bytes: Bytes| bytes.first_chunk().map(|sum| u32::from_le_bytes(*sum));
                 Ok(sums.map(|bytes| sum(bytes).unwrap_or_default()).collect())
             }
@@ -157,6 +164,40 @@ impl SegmentReader {
             .parquet_checksummed(&files, &vector_ranges.ranges, sums)
             .await?;
         Ok(vector_ranges.into_vectors(vectors))
+    }
+
+    /// Reads ascending checksums of vectors. The first reads of a large remote file leave out the rest of their blocks, which only pay
+    /// once more searches follow. A damaged one just makes its vector be read in whole blocks.
+    async fn vector_checksums(
+        &self,
+        files: &OpenSegment,
+        ranges: &[Range<u64>],
+    ) -> Result<Vec<Bytes>> {
+        let cache = self.cache();
+        let is_early = self.bucket().kind() == StoreKind::Http
+            && self.is_large()
+            && files.n_vector_reads.fetch_add(1, Ordering::Relaxed) < EARLY_VECTOR_READS
+            && !ranges.iter().any(|range| cache.holds(&files.index, range));
+        match is_early {
+            true => {
+                cache
+                    .read_unverified(&files.index, ranges, CHECKSUM_GAP_BYTES)
+                    .await
+            }
+            false => self.index_ranges(files, ranges, Admission::Keep).await,
+        }
+    }
+
+    /// Reads the blocks of codes in some pieces of the tenants' codes. Errors: as `footer`, and from the cache. Cancel safe.
+    pub async fn tenant_pieces(&self, pieces: &[TenantPiece]) -> Result<Vec<Bytes>> {
+        let files = self.open_cached().await?;
+        let ranges: Vec<Range<u64>> = pieces.iter().map(|piece| piece.range.clone()).collect();
+        let bytes = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        Ok(bytes
+            .iter()
+            .zip(pieces)
+            .map(|(bytes, piece)| bytes.slice(piece.blocks.clone()))
+            .collect())
     }
 
     /// Like `row_vectors`, if all of them are in memory.

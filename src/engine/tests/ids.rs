@@ -85,3 +85,39 @@ async fn ids_of_rows_need_the_index_file_only_if_they_have_gaps() {
         }
     }
 }
+
+#[tokio::test]
+async fn id_filter_outside_the_footer_is_read_only_for_many_ids_and_finds_the_same_rows() {
+    const N_ROWS: u64 = 60_000;
+    let bucket = memory();
+    let writer = engine_on(Arc::clone(&bucket), 1);
+    let documents = (0..N_ROWS).map(|row| json!({"id": 2 * row}));
+    write(&writer, upsert_json(&documents.collect(), None)).await;
+    flush(&writer).await;
+    writer.finish().await;
+    let filter_bytes = N_ROWS * 10 / 8;
+    // Odd ids are absent. Without the filter, each would cost a block.
+    let absent_ids = Vec::from_iter((1..2 * N_ROWS).step_by(2_000));
+    for (ids, expected_bytes) in [
+        (vec![4, 5], 0..filter_bytes),
+        (absent_ids, filter_bytes..3 * filter_bytes),
+        (Vec::from_iter(0..=2 * N_ROWS), filter_bytes..u64::MAX),
+    ] {
+        let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
+        let engine = engine_on(Arc::clone(&counting) as Arc<dyn Bucket>, 2);
+        let view = view(&engine).await;
+        let reader = &view.segments[0];
+        assert!(reader.segment().footer.bytes < filter_bytes / 2);
+        let row_of =
+            |id: &u64| (id.is_multiple_of(2) && *id < 2 * N_ROWS).then_some(*id as u32 / 2);
+        let doc_ids = Vec::from_iter(ids.iter().copied().map(DocId::Uint));
+        let rows = reader.find(&doc_ids).await.expect("a lookup");
+        assert_eq!(rows, Vec::from_iter(ids.iter().map(row_of)));
+        let n_bytes = counting.snapshot().read_bytes;
+        assert!(
+            expected_bytes.contains(&n_bytes),
+            "{} ids: {n_bytes}",
+            ids.len()
+        );
+    }
+}

@@ -511,6 +511,7 @@ pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result
         return Ok(());
     }
     let features = match level {
+        NamespaceSchema::TENANT_LEVEL => "tenant attributes",
         NamespaceSchema::STOPWORDS_LEVEL => "the stop words of this language",
         NamespaceSchema::EMBEDDINGS_LEVEL if schema.has_embeddings() => "embeddings",
         NamespaceSchema::EMBEDDINGS_LEVEL => "lists of vectors",

@@ -238,6 +238,34 @@ impl Database {
         })
     }
 
+    fn advance_load_index(
+        &self,
+        py: Python<'_>,
+        namespace: &str,
+        job: &str,
+        indexing: &str,
+    ) -> PyResult<Vec<u8>> {
+        let (session, job, indexing) = (self.session(py)?, decode(py, job)?, decode(py, indexing)?);
+        session.run(py, None, async {
+            let tenant = admit(session.caller(), namespace, Action::Manage)?;
+            encode(&tenant.advance_load_index(&job, indexing).await?)
+        })
+    }
+
+    fn run_load_index_task(
+        &self,
+        py: Python<'_>,
+        namespace: &str,
+        job: &str,
+        task: &str,
+    ) -> PyResult<Vec<u8>> {
+        let (session, job, task) = (self.session(py)?, decode(py, job)?, decode(py, task)?);
+        session.run(py, None, async {
+            let tenant = admit(session.caller(), namespace, Action::Manage)?;
+            encode(&tenant.run_load_index_task(&job, &task).await?)
+        })
+    }
+
     fn commit_load(
         &self,
         py: Python<'_>,

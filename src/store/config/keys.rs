@@ -184,6 +184,7 @@ pub(super) const KEYS: &[Key] = keys![
     compaction.bytes_per_second: Bytes,
     vector_index.min_rows,
     vector_index.build_bytes: Bytes as build_memory,
+    vector_index.partition_rows,
     gc.enabled,
     gc.interval_ms: Milliseconds as interval,
     gc.claim_grace_ms: Milliseconds as claim_grace,

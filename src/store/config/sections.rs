@@ -332,8 +332,10 @@ impl Default for CompactionSettings {
 pub struct VectorIndexSettings {
     /// Minimum rows of an index. Default 8,192: fewer are searched about as fast segment by segment.
     pub min_rows: u64,
-    /// Working memory of a build, bytes; more rows get several indexes. Default 512 MiB, for 4.8 million rows.
+    /// Working memory of a build, bytes. Default 512 MiB; less makes smaller partitions.
     pub build_bytes: u64,
+    /// Rows in a partition. Default 1,048,576. An index of up to twice as many is built in one piece.
+    pub partition_rows: u64,
 }
 
 impl Default for VectorIndexSettings {
@@ -341,6 +343,7 @@ impl Default for VectorIndexSettings {
         Self {
             min_rows: limits::VECTOR_INDEX_ROWS_MIN,
             build_bytes: limits::VECTOR_INDEX_BUILD_BYTES,
+            partition_rows: limits::VECTOR_INDEX_PARTITION_ROWS,
         }
     }
 }

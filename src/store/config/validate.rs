@@ -304,7 +304,8 @@ fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>)
 fn check_vector_index(index: &VectorIndexSettings, problems: &mut Vec<String>) {
     let bounded_settings = [
         ("min_rows", index.min_rows, 1, 100_000),
-        ("build_bytes", index.build_bytes, 64 << 20, 64 << 30),
+        ("build_bytes", index.build_bytes, 16 << 20, 64 << 30),
+        ("partition_rows", index.partition_rows, 256, 1 << 26),
     ];
     for (name, value, min, max) in bounded_settings {
         if !(min..=max).contains(&value) {

@@ -345,6 +345,8 @@ pub struct IndexBuildMetrics {
     pub failures_total: IntCounter,
     /// Builds of a vector index that appended rows to an earlier one.
     pub appends_total: IntCounter,
+    /// Tasks of the builds of trees that this server has run, for itself or for another.
+    pub tasks_total: IntCounter,
     /// Unreadable index files that were rebuilt.
     pub repairs_total: IntCounter,
     /// Rows of segments that got a new index file.
@@ -363,6 +365,10 @@ impl IndexBuildMetrics {
             appends_total: registrar.counter(
                 "elacsym_index_build_appends_total",
                 "Builds of a vector index that appended rows to an earlier one, without training it again.",
+            )?,
+            tasks_total: registrar.counter(
+                "elacsym_index_build_tasks_total",
+                "Tasks of the builds of large vector indexes that this server has run, for itself or for another.",
             )?,
             repairs_total: registrar.counter(
                 "elacsym_index_repairs_total",

@@ -172,6 +172,9 @@ pub struct AttributeSpec {
     /// The shape, if the type is a list of vectors, for which `kind` is `Bytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub multi_vector: Option<MultiVector>,
+    /// `tenant`, if given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<bool>,
 }
 
 /// Tells a field that is null from one that is absent.
@@ -195,6 +198,7 @@ impl AttributeSpec {
             sparse_knn: false,
             embed: None,
             multi_vector: None,
+            tenant: None,
         }
     }
 }

@@ -183,6 +183,10 @@ pub const COMPACTION_RATE_MIN: u64 = 4 << 20;
 pub const VECTOR_INDEX_ROWS_MIN: u64 = 8_192;
 /// Default working memory of the build of a vector index, bytes.
 pub const VECTOR_INDEX_BUILD_BYTES: u64 = 512 << 20;
+/// Maximum live rows of one vector index. Its row numbers, which count deleted rows too, have 32 bits.
+pub const VECTOR_INDEX_ROWS_MAX: u64 = 1 << 31;
+/// Default rows in a partition of a vector index.
+pub const VECTOR_INDEX_PARTITION_ROWS: u64 = 1 << 20;
 /// Time for which the segments must stay unchanged before a vector index is built, milliseconds.
 pub const VECTOR_INDEX_QUIET_MS: u64 = 3_000;
 /// Retention period of historical states.

@@ -72,6 +72,9 @@ pub struct AttributeSchema {
     /// Whether `Fuzzy` filters are enabled; only for text and lists of text.
     #[serde(default, skip_serializing_if = "is_off")]
     pub fuzzy: bool,
+    /// Whether its values are tenants, each of whose vectors segments keep together. At most one attribute of a schema.
+    #[serde(default, skip_serializing_if = "is_off")]
+    pub tenant: bool,
     /// Full-text search settings, if enabled; only for text and lists of text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_text: Option<FullText>,
@@ -134,13 +137,18 @@ impl NamespaceSchema {
     /// The format level that introduced the stop words of Arabic, Greek, Romanian, Tamil and Turkish.
     pub const STOPWORDS_LEVEL: u16 = 9;
 
+    /// The format level that introduced the tenant attribute.
+    pub const TENANT_LEVEL: u16 = 11;
+
     /// The format level that a reader must support: an older one would return hidden documents, or take the schema for damage.
     pub fn level(&self) -> u16 {
         let mut texts = self
             .attributes
             .values()
             .filter_map(|attribute| attribute.full_text);
-        if texts.any(|text| {
+        if self.tenant().is_some() {
+            Self::TENANT_LEVEL
+        } else if texts.any(|text| {
             text.analysis.remove_stopwords && text.analysis.language.has_later_stopwords()
         }) {
             Self::STOPWORDS_LEVEL
@@ -153,6 +161,16 @@ impl NamespaceSchema {
         } else {
             Self::LEVEL
         }
+    }
+
+    /// The attribute whose values are tenants, if one is declared.
+    pub fn tenant(&self) -> Option<AttrId> {
+        Some(
+            self.attributes
+                .values()
+                .find(|attribute| attribute.tenant)?
+                .id,
+        )
     }
 
     /// The system attributes in use.
@@ -308,6 +326,7 @@ impl NamespaceSchema {
             regex: false,
             glob: false,
             fuzzy: false,
+            tenant: false,
             full_text: None,
             optional: false,
             embedding: None,
@@ -353,6 +372,7 @@ impl NamespaceSchema {
                 regex: false,
                 glob: false,
                 fuzzy: false,
+                tenant: false,
                 full_text: None,
                 optional: false,
                 embedding: None,

@@ -1,6 +1,8 @@
 //! The blocks that leaves consist of: a scan block of 64 entries, then the row of each as a little-endian `u32`.
 
-use crate::rabitq::{BLOCK_ROWS, clear_block, copy_scan_code, put_scan_code, scan_bytes};
+use crate::rabitq::{
+    BLOCK_ROWS, clear_block, copy_scan_code, has_scan_code, put_scan_code, scan_bytes,
+};
 
 const ROWS_BYTES: usize = 4 * BLOCK_ROWS;
 
@@ -43,4 +45,16 @@ pub(super) fn copy_entry(
 pub(super) fn split(block: &[u8]) -> (&[u8], &[[u8; 4]]) {
     let (scan, rows) = block.split_at(block.len() - ROWS_BYTES);
     (scan, rows.as_chunks().0)
+}
+
+/// The entries of a leaf: the scan block of each with its position, and its row.
+pub(super) fn entries(
+    leaf: &[u8],
+    block_bytes: usize,
+) -> impl Iterator<Item = ((&[u8], usize), u32)> {
+    leaf.chunks_exact(block_bytes).flat_map(|block| {
+        let (codes, rows) = split(block);
+        let positions = (0..BLOCK_ROWS).filter(move |position| has_scan_code(codes, *position));
+        positions.map(move |position| ((codes, position), u32::from_le_bytes(rows[position])))
+    })
 }

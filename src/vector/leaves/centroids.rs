@@ -94,6 +94,22 @@ impl Centroids {
         whole
     }
 
+    /// The centroids of a whole group.
+    pub(super) fn group(&self, number: usize) -> Self {
+        let part = |bytes: &[u8]| {
+            bytes[number * bytes.len() / self.groups()..][..bytes.len() / self.groups()].to_vec()
+        };
+        Self {
+            dims: self.dims,
+            bits: self.bits,
+            mean_codes: part(&self.mean_codes),
+            codes: part(&self.codes),
+            scan: part(&self.scan),
+            biases: self.biases[number * BLOCK_ROWS..][..BLOCK_ROWS].to_vec(),
+            group_biases: vec![self.group_biases[number]],
+        }
+    }
+
     /// The number of centroids that are no fillers.
     pub(super) fn n_ranked(&self) -> usize {
         let is_ranked =
@@ -101,7 +117,7 @@ impl Centroids {
         (0..self.len()).filter(is_ranked).count()
     }
 
-    fn group_mean(&self, group: usize) -> Vec<f32> {
+    pub(super) fn group_mean(&self, group: usize) -> Vec<f32> {
         let (size, zero) = (
             RowCodeBits::Eight.row_bytes(self.dims),
             vec![0.0; self.dims],

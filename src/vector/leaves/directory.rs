@@ -3,17 +3,15 @@
 use std::ops::Range;
 
 use super::block::block_bytes;
+use super::bytes::{Reader, corrupted};
 use super::centroids::{Centroids, group_biases};
-use super::stop::{self, CALIBRATED_MISS_RATES, Patience};
-use crate::error::{Error, Result};
-use crate::ivf::DEFAULT_MISS_RATE;
+use super::stop::{CALIBRATED_MISS_RATES, Patience};
+use crate::error::Result;
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, scaled_to, scan_bytes};
 use crate::types::DistanceMetric;
 
 /// The bias of a leaf, in mean squared distances of its rows: at equal distance, a wide leaf holds fewer near rows.
 pub(super) const SPREAD_BIAS: f32 = 0.6;
-/// The codes that a typical search must scan for its index to count as unselective. A shorter scan is cheap in any case.
-const UNSELECTIVE_CODES_MIN: usize = 40_000;
 
 /// The space, the centroids, and the position of each leaf.
 ///
@@ -67,33 +65,8 @@ impl Directory {
         }
     }
 
-    /// Estimates the leaves that a search probes to pass `neighbours` rows: those that it returns, and the nearer ones that its
-    /// filter rejects.
-    pub fn typical_probes(&self, neighbours: f64, miss_rate: f64) -> usize {
-        let patience = self.patience.for_miss_rate(miss_rate.max(f64::EPSILON));
-        let probes = stop::typical_probes(patience, neighbours as f32);
-        (probes.ceil() as usize).clamp(1, self.leaves())
-    }
-
-    /// Whether the rows have so little structure that a typical search scans a large part of them, and reranks thousands.
-    pub fn is_unselective(&self) -> bool {
-        let n_probes = self.typical_probes(stop::CALIBRATED_K as f64, DEFAULT_MISS_RATE);
-        let n_codes =
-            self.first_blocks[self.leaves()] as usize * BLOCK_ROWS * n_probes / self.leaves();
-        n_codes >= UNSELECTIVE_CODES_MIN.max(self.rows as usize / 2)
-    }
-
-    /// The mean number of leaves that hold a row, counting padding, within the limits of a build.
     pub(super) fn entries_per_row(&self) -> f32 {
-        let entries = self.first_blocks[self.leaves()] as f32 * BLOCK_ROWS as f32;
-        (entries / self.rows.max(1) as f32).clamp(1.0, 4.0)
-    }
-
-    /// The mean squared distance of a leaf's rows from its centroid; `None` for the outliers, and under dot product, whose distances
-    /// are not comparable with it.
-    pub(super) fn spread(&self, leaf: u32) -> Option<f32> {
-        let bias = self.centroids.biases.get(leaf as usize)?;
-        (self.space.metric() != DistanceMetric::DotProduct).then_some(bias / SPREAD_BIAS)
+        entries_per_row(self.first_blocks[self.leaves()].into(), self.rows)
     }
 
     pub(super) fn outlier_leaf(&self) -> u32 {
@@ -109,16 +82,12 @@ impl Directory {
     /// Encodes the directory.
     pub fn to_bytes(&self) -> Vec<u8> {
         let (space, centroids) = (&self.space, &self.centroids);
-        let bits: u32 = match centroids.bits {
-            RowCodeBits::Four => 4,
-            RowCodeBits::Eight => 8,
-        };
         let mut bytes = space.seed().to_le_bytes().to_vec();
         let header = [
             space.dims() as u32,
             self.rows,
             centroids.len() as u32,
-            bits,
+            centroids.bits.count(),
             self.query_norm.to_bits(),
         ];
         let floats = self
@@ -147,17 +116,9 @@ impl Directory {
     /// Errors: `Corrupted`.
     pub fn from_bytes(metric: DistanceMetric, dims: usize, bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader(bytes);
-        let seed = u64::from(reader.read_u32()?) | u64::from(reader.read_u32()?) << 32;
-        let stored_dims = reader.read_u32()?;
-        if stored_dims as usize != dims {
-            return Err(corrupted(format!("{dims} dimensions, found {stored_dims}")));
-        }
+        let seed = reader.seed(dims)?;
         let (rows, n_centroids) = (reader.read_u32()?, reader.read_u32()? as usize);
-        let bits = match reader.read_u32()? {
-            4 => RowCodeBits::Four,
-            8 => RowCodeBits::Eight,
-            other => return Err(corrupted(format!("codes of 4 or 8 bits, found {other}"))),
-        };
+        let bits = reader.code_bits()?;
         let query_norm = reader.floats(1)?[0];
         let patience = Patience(reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0]);
         let space = Space::new(metric, dims, seed, &reader.floats(dims)?);
@@ -183,12 +144,7 @@ impl Directory {
             group_biases: group_biases(&biases),
             biases,
         };
-        if !reader.0.is_empty() {
-            return Err(corrupted(format!(
-                "its end, found {} more bytes",
-                reader.0.len()
-            )));
-        }
+        reader.finish()?;
         Ok(Self {
             space,
             rows,
@@ -200,32 +156,7 @@ impl Directory {
     }
 }
 
-/// The bytes that are still to be decoded.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    fn read_bytes(&mut self, count: usize, size: usize) -> Result<&'a [u8]> {
-        let length = count.saturating_mul(size);
-        let bytes_left = self.0.len();
-        self.0
-            .split_off(..length)
-            .ok_or_else(|| corrupted(format!("{length} more bytes, found {bytes_left}")))
-    }
-
-    fn read_u32(&mut self) -> Result<u32> {
-        Ok(u32::from_le_bytes(self.read_bytes(1, 4)?.as_chunks().0[0]))
-    }
-
-    fn floats(&mut self, count: usize) -> Result<Vec<f32>> {
-        let floats = self.read_bytes(count, 4)?.as_chunks().0.iter();
-        let floats: Vec<f32> = floats.map(|bytes| f32::from_le_bytes(*bytes)).collect();
-        match floats.iter().find(|x| !x.is_finite()) {
-            Some(x) => Err(corrupted(format!("a finite number, found {x}"))),
-            None => Ok(floats),
-        }
-    }
-}
-
-fn corrupted(expectation: impl std::fmt::Display) -> Error {
-    Error::corrupted(format!("directory of a leaf index: expected {expectation}"))
+/// The mean number of leaves that hold a row, counting padding, within the limits of a build.
+pub(super) fn entries_per_row(n_blocks: u64, n_rows: u32) -> f32 {
+    (n_blocks as f32 * BLOCK_ROWS as f32 / n_rows.max(1) as f32).clamp(1.0, 4.0)
 }

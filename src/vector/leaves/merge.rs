@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::block::{self, block_bytes, copy_entry, empty_blocks};
+use super::block::{block_bytes, copy_entry, empty_blocks, entries};
 use super::directory::Directory;
-use crate::rabitq::{BLOCK_ROWS, has_scan_code};
+use crate::rabitq::BLOCK_ROWS;
 
 /// Writes the leaves of a grown index, in order.
 ///
@@ -79,13 +79,4 @@ impl LeafMerger {
             ..appended
         }
     }
-}
-
-/// The entries of a leaf: the scan block of each with its position, and its row.
-fn entries(leaf: &[u8], block_bytes: usize) -> impl Iterator<Item = ((&[u8], usize), u32)> {
-    leaf.chunks_exact(block_bytes).flat_map(|block| {
-        let (codes, rows) = block::split(block);
-        let positions = (0..BLOCK_ROWS).filter(move |position| has_scan_code(codes, *position));
-        positions.map(move |position| ((codes, position), u32::from_le_bytes(rows[position])))
-    })
 }

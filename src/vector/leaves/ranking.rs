@@ -27,14 +27,39 @@ pub(super) struct Stage {
     pub(super) n_ranked: usize,
 }
 
+/// Centroids in groups of 64, as a ranking reads them.
+pub(super) trait Groups {
+    fn n_leaves(&self) -> usize;
+    fn scan_block(&self, group: usize) -> &[u8];
+    /// The code and the bias of a leaf's centroid.
+    fn centroid(&self, leaf: usize) -> (&[u8], &f32);
+}
+
+impl Groups for Centroids {
+    fn n_leaves(&self) -> usize {
+        self.len()
+    }
+
+    #[inline]
+    fn scan_block(&self, group: usize) -> &[u8] {
+        self.scan_block(group)
+    }
+
+    #[inline]
+    fn centroid(&self, leaf: usize) -> (&[u8], &f32) {
+        (self.code(leaf), &self.biases[leaf])
+    }
+}
+
 /// The state of one query's ranking.
 #[derive(Debug)]
 pub(super) struct Ranking {
     /// Squared distance of the query from the mean of each group.
     mean_distances: Vec<f32>,
-    scanned_groups: Vec<SortKey>,
+    /// The groups that are scanned, followed by those that the next stage will scan.
+    chosen_groups: Vec<SortKey>,
     /// In the order of storage, which the processor prefetches.
-    unscanned_groups: Vec<SortKey>,
+    other_groups: Vec<SortKey>,
     /// For each scanned group, the estimated keys of its centroids; infinite once scored.
     estimates: Vec<[f32; BLOCK_ROWS]>,
     /// The centroids that are scored by their finer codes.
@@ -45,17 +70,20 @@ pub(super) struct Ranking {
 
 impl Ranking {
     pub(super) fn new(centroids: &Centroids, query: &CodeQuery) -> Self {
+        Self::of_means(&centroids.mean_codes, &centroids.group_biases, query)
+    }
+
+    /// Starts a ranking from the code of each group's mean, and the mean of its biases.
+    pub(super) fn of_means(mean_codes: &[u8], group_biases: &[f32], query: &CodeQuery) -> Self {
         let norm_squared = kernel::norm_squared(query.placed());
-        let codes = centroids
-            .mean_codes
-            .chunks_exact(RowCodeBits::Eight.row_bytes(centroids.dims));
+        let codes = mean_codes.chunks_exact(RowCodeBits::Eight.row_bytes(query.placed().len()));
         let mean_distances: Vec<f32> = codes
             .map(|code| query.distance(code, norm_squared).max(0.0))
             .collect();
-        let keys = mean_distances.iter().zip(&centroids.group_biases).zip(0..);
+        let keys = mean_distances.iter().zip(group_biases).zip(0..);
         Self {
-            scanned_groups: Vec::new(),
-            unscanned_groups: keys
+            chosen_groups: Vec::new(),
+            other_groups: keys
                 .map(|((distance, bias), group)| SortKey::new(distance + bias, group))
                 .collect(),
             mean_distances,
@@ -65,21 +93,43 @@ impl Ranking {
         }
     }
 
+    /// Chooses further groups, until the nearest `count` are chosen. Returns those that are still to be scanned.
+    pub(super) fn choose_groups(&mut self, count: usize) -> impl ExactSizeIterator<Item = u32> {
+        let n_new = count
+            .saturating_sub(self.chosen_groups.len())
+            .min(self.other_groups.len());
+        if n_new > 0 {
+            self.chosen_groups
+                .extend(select::take_smallest(&mut self.other_groups, n_new));
+        }
+        self.chosen_groups[self.estimates.len()..]
+            .iter()
+            .map(|group| group.number())
+    }
+
+    /// Like [`Self::choose_groups`], but changes nothing.
+    pub(super) fn upcoming_groups(&self, count: usize) -> impl Iterator<Item = u32> {
+        let n_new = count.saturating_sub(self.chosen_groups.len());
+        let new_groups = select::take_smallest(&mut self.other_groups.clone(), n_new);
+        let chosen_groups = self.chosen_groups[self.estimates.len()..].iter().copied();
+        chosen_groups.chain(new_groups).map(SortKey::number)
+    }
+
     /// Appends the leaves that a stage adds to the ranking, best first.
     pub(super) fn advance(
         &mut self,
-        centroids: &Centroids,
+        centroids: &impl Groups,
         query: &CodeQuery,
         stage: Stage,
         probes: &mut Vec<Probe>,
     ) {
-        self.scan(centroids, query, stage.n_groups.min(centroids.groups()));
+        self.scan(centroids, query, stage.n_groups);
         let n_ranked = self.scored.len() - self.unranked.len();
         let n_to_score = stage.n_scored.saturating_sub(self.scored.len());
         if n_to_score > 0 {
             let mut leaves = self.take_best_estimates(n_to_score);
             // Only damaged codes give padding an estimate.
-            leaves.retain(|leaf| (*leaf as usize) < centroids.len());
+            leaves.retain(|leaf| (*leaf as usize) < centroids.n_leaves());
             self.score(centroids, query, &leaves);
         }
         let count = stage.n_ranked.saturating_sub(n_ranked);
@@ -88,14 +138,10 @@ impl Ranking {
     }
 
     /// Scans further groups, until the nearest `count` are scanned.
-    fn scan(&mut self, centroids: &Centroids, query: &CodeQuery, count: usize) {
-        let n_scanned = self.estimates.len();
-        if count <= n_scanned {
-            return;
-        }
-        let new_groups = select::take_smallest(&mut self.unscanned_groups, count - n_scanned);
-        self.scanned_groups.extend(&new_groups);
-        self.estimates.resize(count, [0.0; BLOCK_ROWS]);
+    fn scan(&mut self, centroids: &impl Groups, query: &CodeQuery, count: usize) {
+        let (n_scanned, n_new) = (self.estimates.len(), self.choose_groups(count).len());
+        self.estimates.resize(n_scanned + n_new, [0.0; BLOCK_ROWS]);
+        let new_groups = &self.chosen_groups[n_scanned..];
         let block = |group: &SortKey| centroids.scan_block(group.number() as usize);
         for (position, estimates) in self.estimates[n_scanned..].iter_mut().enumerate() {
             let group = &new_groups[position];
@@ -117,7 +163,7 @@ impl Ranking {
     fn take_best_estimates(&mut self, count: usize) -> Vec<u32> {
         let limit = self.limit(count);
         let mut leaves = Vec::with_capacity(count + count / 2);
-        for (group, estimates) in self.scanned_groups.iter().zip(&mut self.estimates) {
+        for (group, estimates) in self.chosen_groups.iter().zip(&mut self.estimates) {
             for position in kernel::ones(kernel::at_most(estimates, limit)) {
                 estimates[position] = f32::INFINITY;
                 leaves.push(group.number() * BLOCK_ROWS as u32 + position as u32);
@@ -156,18 +202,19 @@ impl Ranking {
         select::nth_smallest(minima, count)
     }
 
-    fn score(&mut self, centroids: &Centroids, query: &CodeQuery, leaves: &[u32]) {
+    fn score(&mut self, centroids: &impl Groups, query: &CodeQuery, leaves: &[u32]) {
         const PREFETCH_AHEAD: usize = 8;
         let prefetch_leaf = |leaf: &u32| {
-            prefetch(centroids.code(*leaf as usize));
-            prefetch(&centroids.biases[*leaf as usize..][..1]);
+            let (code, bias) = centroids.centroid(*leaf as usize);
+            prefetch(code);
+            prefetch(std::slice::from_ref(bias));
         };
         leaves.iter().take(PREFETCH_AHEAD).for_each(prefetch_leaf);
         let product = |(index, leaf): (usize, &u32)| {
             if let Some(upcoming_leaf) = leaves.get(index + PREFETCH_AHEAD) {
                 prefetch_leaf(upcoming_leaf);
             }
-            query.centred_product(centroids.code(*leaf as usize))
+            query.centred_product(centroids.centroid(*leaf as usize).0)
         };
         let products: Vec<i64> = leaves.iter().enumerate().map(product).collect();
         self.scored.reserve(leaves.len());
@@ -175,8 +222,9 @@ impl Ranking {
         for (leaf, product) in leaves.iter().zip(products) {
             let leaf_index = *leaf as usize;
             let mean_distance = self.mean_distances[leaf_index / BLOCK_ROWS];
-            let estimate = query.estimate_from(centroids.code(leaf_index), product, mean_distance);
-            let key = estimate.distance + centroids.biases[leaf_index];
+            let (code, bias) = centroids.centroid(leaf_index);
+            let estimate = query.estimate_from(code, product, mean_distance);
+            let key = estimate.distance + bias;
             self.unranked
                 .push(SortKey::new(key, self.scored.len() as u32));
             self.scored.push(Probe {

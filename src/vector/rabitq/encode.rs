@@ -32,6 +32,14 @@ pub enum RowCodeBits {
 }
 
 impl RowCodeBits {
+    /// The number of bits.
+    pub fn count(self) -> u32 {
+        match self {
+            Self::Four => 4,
+            Self::Eight => 8,
+        }
+    }
+
     /// Bytes of the code of one row: its components, then 8 bytes of factors.
     pub fn row_bytes(self, padded_dims: usize) -> usize {
         let component_bytes = match self {

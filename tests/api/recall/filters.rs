@@ -15,7 +15,7 @@ async fn query_with(rig: &Rig, mut query: Value, filter: Value) -> Value {
     rig.query(query).await
 }
 
-async fn post_with_key(app: &axum::Router, key: &str, path: &str, body: Value) -> Value {
+pub(super) async fn post_with_key(app: &axum::Router, key: &str, path: &str, body: Value) -> Value {
     let mut sent = request("POST", path, body.to_string());
     let value = format!("Bearer {key}").parse().expect("a header");
     sent.headers_mut().insert(header::AUTHORIZATION, value);
@@ -34,10 +34,10 @@ async fn recall_holds_with_one_two_and_five_indexes_for_a_filter_a_key_and_delet
     let mut recalls = Vec::new();
     for (n_indexes, n_rows) in [(1, 12_000), (2, 700), (3, 700), (4, 700), (5, 700)] {
         corpus.add((0..n_rows).map(|row| row % TOPICS)).await;
-        // This memory builds no index of 1,400 rows, so the small ones stay apart.
+        // At level 10, this memory builds no index of 1,400 rows, so the small ones stay apart.
         let builder = corpus.rig.another_with(|options| {
             if n_indexes > 1 {
-                options.vector_index.build_bytes = 64 << 10;
+                (options.format_level, options.vector_index.build_bytes) = (10, 64 << 10);
             }
         });
         builder.post("compact?if_needed=true").await;

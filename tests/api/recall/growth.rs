@@ -25,10 +25,18 @@ async fn settle(rig: &Rig) {
 
 #[tokio::test]
 async fn doubling_in_twentieths_reads_at_most_twenty_times_the_new_vectors_and_keeps_the_recall() {
+    // In one piece, and as a tree.
+    for partition_rows in [1 << 20, 3_000] {
+        double_in_twentieths(partition_rows).await;
+    }
+}
+
+async fn double_in_twentieths(partition_rows: u64) {
     const TOPIC_ROWS: usize = 300;
     let rig = Rig::with(|options| {
         options.compaction.enabled = false;
         options.vector_index.min_rows = 500;
+        options.vector_index.partition_rows = partition_rows;
     });
     let mut corpus = Corpus::new(rig, DIMS, 12, 0.1);
     // One topic after another, so that they drift.
@@ -59,6 +67,31 @@ async fn doubling_in_twentieths_reads_at_most_twenty_times_the_new_vectors_and_k
         recalls.iter().all(|recall| *recall >= RECALL_MIN),
         "{recalls:.3?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_query_of_a_tree_takes_one_more_round_trip_than_that_of_a_whole_index() {
+    let mut worst_trips = Vec::new();
+    for partition_rows in [1 << 20, 2_000] {
+        let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+        let rig = Rig::on(Arc::clone(&bucket), |options| {
+            options.compaction.enabled = false;
+            options.vector_index.partition_rows = partition_rows;
+        });
+        let (mut corpus, worst) = (Corpus::new(rig, DIMS, 12, 0.1), Cell::new(0));
+        corpus.add((0..20_000).map(|row| row % TOPICS)).await;
+        settle(&corpus.rig).await;
+        let first_query = async |_: &Rig, query: Value| {
+            let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
+            let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
+            assert!(count("store_bytes") <= 3 << 19, "{answer}");
+            worst.set(count("round_trips").max(worst.get()));
+            answer
+        };
+        assert!(corpus.recall(0..24, |_| true, first_query).await >= RECALL_MIN);
+        worst_trips.push(worst.get());
+    }
+    assert_eq!(worst_trips, [4, 5]);
 }
 
 #[tokio::test(start_paused = true)]

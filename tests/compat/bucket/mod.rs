@@ -9,6 +9,7 @@ mod history;
 mod indexed;
 mod loaded;
 mod noted;
+mod partitioned;
 mod story;
 mod world;
 
@@ -25,8 +26,8 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 12] = [
-    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12",
+const VERSIONS: [&str; 13] = [
+    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13",
 ];
 
 /// The stores from `first` on.
@@ -66,6 +67,10 @@ impl Golden {
         if level >= NamespaceSchema::EMBEDDINGS_LEVEL {
             steps.extend(embedded::steps());
             questions.extend(embedded::questions());
+        }
+        if level >= vector_index::TREE_LEVEL {
+            steps.extend(partitioned::steps());
+            questions.extend(partitioned::questions());
         }
         let bucket = Folder::of(&Objects::new());
         bucket.name_it().await;
@@ -364,12 +369,21 @@ fn golden_bucket_is_searched_by_its_vector_index_through_a_row_map() {
     for version in versions_from("v8") {
         let golden = Golden::read(version);
         let files = golden.objects.keys().filter(|key| kind_of(key) == "vix");
-        assert_eq!(files.count(), 3, "{version}: leaves, directory, row map");
+        let has_tree = versions_from("v13").any(|later| later == version);
+        assert!(
+            files.count() == 3 || has_tree,
+            "{version}: leaves, directory, row map"
+        );
         let bucket = Folder::of(&golden.objects);
         block(async {
             let server = Server::on(&bucket, 70).await;
             let query = indexed::nearest(10, 4);
             assert!(server.probes_vector_index(&query).await, "{version}");
+            let query = partitioned::nearest(10, 4);
+            assert!(
+                !has_tree || server.probes_vector_index(&query).await,
+                "{version}"
+            );
             server.finish().await;
         });
     }
@@ -555,6 +569,12 @@ fn new_bucket_at_format_level_5_has_no_vector_index_and_matches_the_golden_respo
     assert!(made.objects.keys().all(|key| kind_of(key) != "vix"));
     let bucket = Folder::of(&made.objects);
     block(Golden::read("v7").answers_as_written(&bucket, "made now at level 5"));
+}
+
+#[test]
+fn new_bucket_at_format_level_10_matches_the_golden_responses() {
+    let bucket = Folder::of(&block(Golden::make(10)).objects);
+    block(Golden::read("v12").answers_as_written(&bucket, "made now at level 10"));
 }
 
 #[test]

@@ -129,6 +129,7 @@ impl Server {
             },
             vector_index: VectorIndexOptions {
                 min_rows: indexed::MIN_ROWS,
+                partition_rows: super::partitioned::PARTITION_ROWS,
                 ..VectorIndexOptions::default()
             },
             ..EngineOptions::default()

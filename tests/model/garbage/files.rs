@@ -165,6 +165,7 @@ pub fn segment(claim: WalSeq, rows: &Arc<[Row]>) -> (Key, Segment) {
         },
         unindexed: Vec::new(),
         texts: None,
+        tenant: None,
         vector_indexes: Vec::new(),
         deletions: Deletions::default(),
     };

@@ -376,6 +376,7 @@ impl System {
                     stats: old.stats.clone(),
                     unindexed: Vec::new(),
                     texts: None,
+                    tenant: None,
                 };
                 let built = Box::new(built);
                 let entry = Entry::IndexBuild { claim, built };

@@ -1,6 +1,7 @@
 //! Scenarios of several connected servers, in virtual time.
 
 mod loads;
+mod trees;
 mod warmup;
 
 use std::collections::BTreeSet;

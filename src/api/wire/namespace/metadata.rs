@@ -60,6 +60,9 @@ struct AttributeConfig {
     /// Present for sparse vectors.
     #[serde(skip_serializing_if = "Option::is_none")]
     sparse_knn: Option<MetricConfig>,
+    /// Present and true if its values are tenants.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    tenant: bool,
     /// The type, such as `string` or `[128]f32`.
     r#type: String,
 }
@@ -113,6 +116,7 @@ impl From<&AttributeSchema> for AttributeConfig {
             glob: attribute.glob,
             regex: attribute.regex,
             sparse_knn: is_sparse.then(|| DistanceMetric::DotProduct.into()),
+            tenant: attribute.tenant,
             r#type: attribute.type_name(),
         }
     }

@@ -36,6 +36,8 @@ object! {
         glob: Optional<'a, bool>,
         /// Whether `Fuzzy` filters can use the attribute.
         fuzzy: Optional<'a, bool>,
+        /// Whether its values are tenants. A vector search for one then reads only that tenant's codes.
+        tenant: Optional<'a, bool>,
         /// Configures the index of a sparse vector attribute.
         sparse_knn: Optional<'a, SparseOptions<'a>>,
         /// Has a model embed a string: the model's name, or `{"model": name, "attribute": vector, "dims": count}` with optional
@@ -204,6 +206,7 @@ fn parse_options(
         glob: options.glob.get()?,
         metric: parse_ann(path, &mut plain_spec, options)?,
         fuzzy: options.fuzzy.get()?,
+        tenant: options.tenant.get()?,
         full_text: match options.full_text_search.get()? {
             None => None,
             Some(BoolOr::Bool(enabled)) => Some(enabled.then(Default::default)),

@@ -22,7 +22,7 @@ use crate::vector::rabitq::{RowCodeBits, Space};
 const INDEXED_BYTES_MIN: u64 = 512 << 10;
 /// Seed of the rotation, the samples and the initial centroids. Fixed, so that all segments share a space and a query is
 /// prepared only once.
-const SEED: u64 = 1;
+pub(super) const SEED: u64 = 1;
 const ROW_NUMBER_BYTES: u64 = 4;
 
 /// Clusters of other segments, by attribute. A new index reuses suitable centroids, so that a search ranks them only once.
@@ -133,8 +133,8 @@ pub(super) fn in_parallel<A: Send, B>(
 }
 
 /// The non-null vectors of several chunks, densely numbered.
-struct Vectors<'a> {
-    dims: usize,
+pub(super) struct Vectors<'a> {
+    pub(super) dims: usize,
     row_bytes: usize,
     /// The first row of each chunk, and its vectors.
     chunks: Vec<(u32, Option<VectorColumn<'a>>)>,
@@ -143,7 +143,7 @@ struct Vectors<'a> {
 }
 
 impl<'a> Vectors<'a> {
-    fn from_chunks(chunks: &'a [RecordBatch], attr: AttrId) -> Self {
+    pub(super) fn from_chunks(chunks: &'a [RecordBatch], attr: AttrId) -> Self {
         let mut all_vectors = Self {
             dims: 0,
             row_bytes: 0,
@@ -170,11 +170,15 @@ impl<'a> Vectors<'a> {
         all_vectors
     }
 
-    fn row(&self, vector_index: u32) -> Option<u32> {
+    pub(super) fn len(&self) -> u32 {
+        self.rows.len() as u32
+    }
+
+    pub(super) fn row(&self, vector_index: u32) -> Option<u32> {
         self.rows.get(vector_index as usize).map(|(_, row)| *row)
     }
 
-    fn read(&self, vector_index: u32, out: &mut [f32]) {
+    pub(super) fn read(&self, vector_index: u32, out: &mut [f32]) {
         let Some((chunk, row)) = self.rows.get(vector_index as usize) else {
             return;
         };
@@ -210,7 +214,7 @@ fn encode_head(space: &Space, bits: RowCodeBits, index: &ivf::Index) -> Vec<u8> 
     head
 }
 
-fn metric_code(metric: DistanceMetric) -> u32 {
+pub(super) fn metric_code(metric: DistanceMetric) -> u32 {
     match metric {
         DistanceMetric::Cosine => 1,
         DistanceMetric::EuclideanSquared => 2,
@@ -412,7 +416,7 @@ impl VectorClusters {
     }
 }
 
-fn read_floats(cursor: &mut Cursor<'_>, count: usize) -> Result<Vec<f32>> {
+pub(super) fn read_floats(cursor: &mut Cursor<'_>, count: usize) -> Result<Vec<f32>> {
     let bytes = cursor.bytes(count.saturating_mul(4))?;
     let (values, _) = bytes.as_chunks::<4>();
     let values: Vec<f32> = values

@@ -15,10 +15,12 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::clusters::VectorIndex;
 use super::dialect::Dialect;
 use super::grain::Grain;
+use super::id_filter::IdFilter;
 use super::ids::{IdBlock, IdDirectory, IdRead, RowIdRead};
 use super::metadata;
-use super::parts::{Parts, attributes, section, sparse, texts, vectors};
+use super::parts::{Parts, attributes, section, sparse, tenant_codes, texts, vectors};
 use super::sums::BlockSums;
+use super::tenants::TenantCodes;
 use super::vectors::VectorPages;
 use crate::error::Result;
 use crate::format::frame::{self, Cursor, ObjectKind, corrupt};
@@ -33,6 +35,8 @@ pub(super) mod names {
     pub(in super::super) const CLUSTERS: &str = "clusters.";
     pub(in super::super) const SCAN_CODES: &str = "codes.scan.";
     pub(in super::super) const ROW_CODES: &str = "codes.rows.";
+    pub(in super::super) const TENANT_CODES: &str = "codes.tenants.";
+    pub(in super::super) const TENANTS: &str = "tenants.";
     pub(in super::super) const PARQUET: &str = "parquet";
     pub(in super::super) const PARQUET_SUMS: &str = "sums.parquet";
     pub(in super::super) const INDEX_SUMS: &str = "sums.index";
@@ -113,6 +117,16 @@ impl FooterDraft {
         self.head.parts.insert(name, span);
     }
 
+    /// Like [`Self::part`], at the offset where an earlier part ends.
+    pub(super) fn insert_part(&mut self, name: String, offset: usize, bytes: &[u8]) {
+        self.parts.splice(offset..offset, bytes.iter().copied());
+        let (start, length) = (offset as u64, bytes.len() as u64);
+        for span in self.head.parts.values_mut().filter(|span| span.0 >= start) {
+            *span = (span.0 + length, span.1 + length);
+        }
+        self.head.parts.insert(name, (start, start + length));
+    }
+
     /// Appends a section to the index file and records its range.
     pub(super) fn section(&mut self, name: String, index: &mut Vec<u8>, bytes: &[u8]) {
         let start = index.len() as u64;
@@ -155,6 +169,7 @@ pub struct Footer {
     columns: Vec<Column>,
     id_field: FieldRef,
     vectors: Vec<VectorPages>,
+    tenant_codes: BTreeMap<AttrId, Arc<TenantCodes>>,
     attributes: BTreeMap<AttrId, Arc<AttributeIndex>>,
     sparse: BTreeMap<AttrId, Arc<SparseIndex>>,
     texts: BTreeMap<AttrId, Arc<TextIndex>>,
@@ -239,6 +254,7 @@ impl Footer {
                 parts.find(names::ID_CHECKS)?,
             )?,
             vectors: vectors(key, rows, &head, &parts)?,
+            tenant_codes: tenant_codes(key, &head, &parts)?,
             attributes: attributes(key, rows, &head, &parts)?,
             sparse: sparse(key, rows, &head, &parts)?,
             texts: texts(key, rows, &head, &parts)?,
@@ -269,6 +285,7 @@ impl Footer {
             index_sums: BlockSums::of(&[]),
             ids: IdDirectory::empty(head.id_kind),
             vectors: Vec::new(),
+            tenant_codes: BTreeMap::new(),
             attributes: BTreeMap::new(),
             sparse: BTreeMap::new(),
             texts: BTreeMap::new(),
@@ -383,6 +400,11 @@ impl Footer {
         })
     }
 
+    /// The codes of a vector attribute in the order of the tenants, if the segment has them.
+    pub fn tenant_codes(&self, attr: AttrId) -> Option<&Arc<TenantCodes>> {
+        self.tenant_codes.get(&attr)
+    }
+
     /// Returns an attribute's filter index, or the reason it has none.
     pub fn indexed(&self, attr: AttrId) -> IndexCoverage {
         match (self.attributes.get(&attr), self.column(attr)) {
@@ -407,10 +429,20 @@ impl Footer {
         self.ids.may_contain(id)
     }
 
+    /// The range of the [`IdFilter`], if it is too large for the footer. The footer's own then admits every id.
+    pub fn id_filter_range(&self) -> Option<Range<u64>> {
+        self.section(names::ID_FILTER)
+    }
+
     /// Lists the distinct id blocks needed to look up `ids`, sorted by offset. Skips ids that the Bloom filter rules out. `ids`
     /// may be in any order.
     pub fn id_reads(&self, ids: &[DocId]) -> Vec<IdRead> {
-        self.ids.reads(ids)
+        self.id_reads_through(ids, None)
+    }
+
+    /// Like [`Self::id_reads`], with the filter from [`Self::id_filter_range`] if that is at hand.
+    pub fn id_reads_through(&self, ids: &[DocId], filter: Option<&IdFilter>) -> Vec<IdRead> {
+        self.ids.reads(ids, filter)
     }
 
     /// Lists the id blocks that hold the ids of the sorted `rows`; `None` if they must be read from the Parquet file.
@@ -464,6 +496,11 @@ impl Footer {
                 .max(self.parquet_part_bytes)
             + (self.parquet_sums.sums().len() + self.index_sums.sums().len()) * 4
             + self.ids.memory_bytes()
+            + self
+                .tenant_codes
+                .values()
+                .map(|codes| codes.memory_bytes())
+                .sum::<usize>()
             + self
                 .vectors
                 .iter()

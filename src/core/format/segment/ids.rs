@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use arrow_array::RecordBatch;
 use uuid::Uuid;
-use xxhash_rust::xxh3::xxh3_64;
 
+use super::id_filter::{IdFilter, with_bytes};
 use crate::error::Result;
 use crate::format::frame::{Cursor, corrupt};
 use crate::rows;
@@ -16,97 +16,6 @@ use crate::types::{DocId, IdKind, limits};
 
 /// Maximum size of an id block.
 pub const ID_BLOCK_BYTES_MAX: usize = 64 << 10;
-/// Bloom filter bits per id.
-const FILTER_BITS: u64 = 10;
-/// Size of a filter block: eight words, in each of which an id sets one bit.
-const FILTER_BLOCK_BYTES: usize = 32;
-/// Odd multipliers that spread one hash over the eight words.
-const SALTS: [u32; 8] = [
-    0x47b6_137b,
-    0x4497_4d91,
-    0x8824_ad5b,
-    0xa2b7_289d,
-    0x7054_95c7,
-    0x2df1_424b,
-    0x9efc_4947,
-    0x5c6b_fb31,
-];
-
-/// Passes an id's hashed and stored form to a closure. Numbers are big-endian, so that all ids sort bytewise.
-fn with_bytes<T>(id: &DocId, consume: impl FnOnce(&[u8]) -> T) -> T {
-    match id {
-        DocId::Uint(id) => consume(&id.to_be_bytes()),
-        DocId::Uuid(id) => consume(id.as_bytes()),
-        DocId::String(id) => consume(id.as_bytes()),
-    }
-}
-
-/// A split-block Bloom filter of all ids of a segment.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct IdFilter {
-    words: Vec<[u32; 8]>,
-}
-
-impl IdFilter {
-    fn new(ids: u64) -> Self {
-        let bits = ids.saturating_mul(FILTER_BITS).max(1);
-        let blocks = bits.div_ceil(FILTER_BLOCK_BYTES as u64 * 8);
-        Self {
-            words: vec![[0; 8]; usize::try_from(blocks).unwrap_or(usize::MAX)],
-        }
-    }
-
-    fn block(&self, hash: u64) -> usize {
-        // The upper half picks the block, the lower half the bits in it. Fits: the product is below the
-        // number of blocks, times 2^32.
-        (((hash >> 32) * self.words.len() as u64) >> 32) as usize
-    }
-
-    fn insert(&mut self, id: &[u8]) {
-        let hash = xxh3_64(id);
-        let block_index = self.block(hash);
-        if let Some(block) = self.words.get_mut(block_index) {
-            for (word, mask) in block.iter_mut().zip(masks(hash)) {
-                *word |= mask;
-            }
-        }
-    }
-
-    fn may_contain(&self, id: &[u8]) -> bool {
-        let hash = xxh3_64(id);
-        self.words.get(self.block(hash)).is_none_or(|block| {
-            block
-                .iter()
-                .zip(masks(hash))
-                .all(|(word, mask)| word & mask != 0)
-        })
-    }
-
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let words = self.words.iter().flatten();
-        words.flat_map(|word| word.to_le_bytes()).collect()
-    }
-
-    pub(super) fn decode(key: &str, part: &[u8]) -> Result<Self> {
-        let is_valid = !part.is_empty() && part.len().is_multiple_of(FILTER_BLOCK_BYTES);
-        if !is_valid {
-            return Err(corrupt(key, "id filter", "blocks of 32 bytes", part.len()));
-        }
-        let mut cursor = Cursor::new(key, part);
-        let mut words = vec![[0; 8]; part.len() / FILTER_BLOCK_BYTES];
-        for word in words.iter_mut().flatten() {
-            *word = cursor.u32()?;
-        }
-        Ok(Self { words })
-    }
-}
-
-fn masks(hash: u64) -> impl Iterator<Item = u32> {
-    let low = hash as u32;
-    SALTS
-        .into_iter()
-        .map(move |salt| 1 << (low.wrapping_mul(salt) >> 27))
-}
 
 /// The first id and byte range of an id block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -159,14 +68,17 @@ impl IdDirectory {
     }
 
     pub(super) fn may_contain(&self, id: &DocId) -> bool {
-        id.kind() == self.kind && with_bytes(id, |bytes| self.filter.may_contain(bytes))
+        id.kind() == self.kind && self.filter.may_contain(id)
     }
 
-    pub(super) fn reads(&self, ids: &[DocId]) -> Vec<IdRead> {
+    pub(super) fn reads(&self, ids: &[DocId], outer_filter: Option<&IdFilter>) -> Vec<IdRead> {
         let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (position, id) in ids.iter().enumerate() {
             let next_block = self.blocks.partition_point(|meta| meta.first_id <= *id);
-            if next_block > 0 && self.may_contain(id) {
+            if next_block > 0
+                && self.may_contain(id)
+                && outer_filter.is_none_or(|filter| filter.may_contain(id))
+            {
                 reads.entry(next_block - 1).or_default().push(position);
             }
         }
@@ -281,7 +193,7 @@ impl IdDirectory {
             DocId::String(id) => id.len(),
             _ => 0,
         };
-        self.filter.words.len() * FILTER_BLOCK_BYTES
+        self.filter.memory_bytes()
             + self.blocks.len() * (size_of::<BlockMeta>() + 2 * size_of::<u32>())
             + self.blocks.iter().map(text).sum::<usize>()
     }

@@ -169,6 +169,7 @@ pub(super) fn columns(
             regex: false,
             glob: false,
             fuzzy: false,
+            tenant: false,
             full_text: None,
             optional: false,
             embedding: None,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::footer::{Head, names, section_name, text_section_name};
+use super::tenants::TenantCodes;
 use super::vectors::VectorPages;
 use crate::error::Result;
 use crate::format::frame::corrupt;
@@ -65,6 +66,30 @@ pub(super) fn vectors(
             VectorPages::decode(key, shape, pages, validity_part, checks, head.parquet_bytes)
         })
         .collect()
+}
+
+pub(super) fn tenant_codes(
+    key: &str,
+    head: &Head,
+    parts: &Parts<'_>,
+) -> Result<BTreeMap<AttrId, Arc<TenantCodes>>> {
+    let mut all_codes = BTreeMap::new();
+    for (attr, column) in &head.columns {
+        if let AttributeType::Vector { dims, .. } = column.kind
+            && let Some(directory) = parts.find(&format!("{}{}", names::TENANTS, attr.0))?
+        {
+            let section = section(
+                key,
+                &head.sections,
+                &format!("{}{}", names::TENANT_CODES, attr.0),
+            )?;
+            all_codes.insert(
+                *attr,
+                Arc::new(TenantCodes::decode(key, dims, section, directory)?),
+            );
+        }
+    }
+    Ok(all_codes)
 }
 
 pub(super) fn attributes(

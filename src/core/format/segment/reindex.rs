@@ -32,6 +32,8 @@ pub struct RebuiltIndex {
     pub unindexed: Vec<AttrId>,
     /// Text indexes.
     pub texts: TextIndexes,
+    /// The tenant attribute that its codes follow, also if no row has a value.
+    pub tenant: Option<AttrId>,
 }
 
 /// Builds a new index file with the indexes that `schema` requires. Uses only the documents, so no earlier index file needs to
@@ -69,6 +71,7 @@ pub fn reindex(
     let attrs: Vec<AttrId> = kinds.keys().copied().collect();
     let mut column_read = ColumnRead::new(&documents, &attrs, true, None)?;
     let chunks = columns::read_all(&mut column_read, file)?;
+    let tenant = schema.tenant();
     let schema = segment_schema(id_kind, &kinds, schema);
     let codes = clusters::build_vector_indexes(&chunks, &schema, shared);
     let head = build_head(file, &chunks, &schema)?;
@@ -91,6 +94,7 @@ pub fn reindex(
         stats: index_file.stats,
         unindexed: index_file.unindexed,
         texts: index_file.texts,
+        tenant,
     })
 }
 
@@ -129,6 +133,7 @@ fn segment_schema(
             regex: false,
             glob: false,
             fuzzy: false,
+            tenant: current.is_some_and(|current| current.tenant),
             full_text: current.and_then(|current| current.full_text),
             optional: false,
             embedding: None,

@@ -13,10 +13,11 @@ use super::footer::{
     ColumnHead, FooterDraft, Head, RowOrder, names, section_name, text_section_name,
 };
 use super::grain::Grain;
+use super::id_filter::IdFilter;
 use super::sums::{BlockSums, SUM_BLOCK_BYTES};
 use super::vectors::{Page, VectorPages};
 use super::verify::{PLACEHOLDER_KEY, TextSums, mismatch, slice_file, verify, verify_documents};
-use super::{ids, metadata, parquet, schedule, sort, stats};
+use super::{ids, metadata, parquet, schedule, sort, stats, tenants};
 use crate::error::{Error, Result};
 use crate::format::frame;
 use crate::index::{self, TextSection};
@@ -57,6 +58,8 @@ pub struct SealedSegment {
     pub unindexed: Vec<AttrId>,
     /// Text indexes.
     pub texts: TextIndexes,
+    /// The tenant attribute that its codes follow.
+    pub tenant: Option<AttrId>,
 }
 
 /// Builds a reference to a file: path, length and hash.
@@ -170,6 +173,7 @@ fn finish(
         stats: index_file.stats,
         unindexed: index_file.unindexed,
         texts: index_file.texts,
+        tenant: schema.tenant(),
     })
 }
 
@@ -234,7 +238,8 @@ pub(super) fn derive(
     let span = (0, index.len() as u64);
     draft.head.sections.insert(names::IDS.to_owned(), span);
     draft.part(names::ID_DIRECTORY.to_owned(), &directory.encode());
-    draft.part(names::ID_FILTER.to_owned(), &directory.filter.encode());
+    let id_filter = directory.filter.encode();
+    let id_filter_position = draft.parts.len();
     if grain == Grain::Fine {
         draft.part(names::ID_CHECKS.to_owned(), &directory.encode_checks());
     }
@@ -249,6 +254,12 @@ pub(super) fn derive(
             add_vectors(&mut draft, &mut index, file, chunks, (attribute.id, shape))?;
             if let Some(codes) = codes.remove(&attribute.id) {
                 clusters.extend(add_codes(&mut draft, &mut index, attribute.id, codes));
+                if let Some((tenant, metric)) = schema.tenant().zip(schema.metric) {
+                    let (codes, directory) = tenants::build(chunks, attribute.id, tenant, metric);
+                    let name = |prefix| format!("{prefix}{}", attribute.id.0);
+                    draft.section(name(names::TENANT_CODES), &mut index, &codes);
+                    draft.part(name(names::TENANTS), &directory);
+                }
             }
         }
     }
@@ -287,6 +298,13 @@ pub(super) fn derive(
         [terms_start, attributes_start],
         clusters,
     );
+    let lead = lead
+        + add_id_filter(
+            &mut draft,
+            &mut index,
+            (&id_filter, id_filter_position),
+            grain,
+        );
     draft.part(
         names::INDEX_SUMS.to_owned(),
         &BlockSums::of(&index).encode(),
@@ -442,6 +460,25 @@ fn add_lead(
     }
     let lead_start = lead_start.min(index.len().saturating_sub(LEAD_BYTES_MIN));
     index.len() - lead_start / SUM_BLOCK_BYTES * SUM_BLOCK_BYTES
+}
+
+/// Stores a filter: at a position among the parts of the footer, or before the footer if it would be most of that. A vector search then
+/// need not read it. Returns the bytes that it has added to `index`.
+fn add_id_filter(
+    draft: &mut FooterDraft,
+    index: &mut Vec<u8>,
+    (filter, position): (&[u8], usize),
+    grain: Grain,
+) -> usize {
+    let name = || names::ID_FILTER.to_owned();
+    // Half a block is room for the head and the last checksums.
+    if grain == Grain::Coarse || filter.len() <= draft.parts.len() + SUM_BLOCK_BYTES / 2 {
+        draft.insert_part(name(), position, filter);
+        return 0;
+    }
+    draft.insert_part(name(), position, &IdFilter::open().encode());
+    draft.section(name(), index, filter);
+    filter.len()
 }
 
 /// Appends the codes of a vector attribute and returns its cluster section, to be appended later.

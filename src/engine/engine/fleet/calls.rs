@@ -58,6 +58,18 @@ impl Engine {
                     .await?;
                 return read::answer_rerank(&namespace, *rerank, maintain::on_read).await;
             }
+            PeerRequest::Leaves(request) => {
+                let namespace = self
+                    .open_exactly(&request.list.name, request.list.namespace)
+                    .await?;
+                return read::answer_leaves(&namespace, &request).await;
+            }
+            PeerRequest::Build(name, id, task) => {
+                let namespace = self.open_exactly(&name, id).await?;
+                return Ok(PeerResponse::Built(
+                    maintain::run_task_for_peer(&namespace, &task).await?,
+                ));
+            }
             PeerRequest::News => caller.request_ping(),
             PeerRequest::Leave(names) => {
                 caller.mark_leaving();

@@ -19,6 +19,12 @@ pub(super) const NO_NUMBER: u32 = u32::MAX;
 pub(super) struct WrittenIndex {
     pub(super) directory: ObjectRef,
     pub(super) leaves: Vec<ObjectRef>,
+    /// Empty unless it is a tree.
+    pub(super) pages: Vec<ObjectRef>,
+    /// The rows that may still be appended.
+    pub(super) room: u64,
+    /// The vectors that were appended to its base; `None` if it was trained on all.
+    pub(super) n_appended: Option<u64>,
 }
 
 /// The files that one claim uploads.
@@ -37,11 +43,12 @@ impl<'a> IndexFiles<'a> {
         }
     }
 
-    /// Numbers the files from `first_number`.
-    pub(super) fn starting_at(self, first_number: u32) -> Self {
+    /// Numbers the files from a random start, since other tasks, and earlier attempts of this one, upload under the same claim.
+    pub(super) fn beside_others(namespace: &'a Namespace, claim: WalSeq) -> Self {
+        const FIRST_SHARED_NUMBER: u32 = 1 << 24;
         Self {
-            n_files: first_number,
-            ..self
+            n_files: FIRST_SHARED_NUMBER + namespace.shared.entropy.next_u128() as u32 / 2,
+            ..Self::new(namespace, claim)
         }
     }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::files::{IndexFiles, NO_NUMBER, WrittenIndex};
+use super::files::IndexFiles;
+use super::members::NewNumbers;
 use crate::error::Result;
 use crate::format::vector_index::DirectoryWriter;
 use crate::namespace::Namespace;
@@ -31,8 +32,7 @@ pub(super) struct LeafMerge<'a> {
 /// The state that the jobs of a merge pass on.
 struct Output {
     merger: LeafMerger,
-    /// For each row number of the base, the new one.
-    new_numbers: Vec<u32>,
+    renumbering: Arc<NewNumbers>,
     writer: DirectoryWriter,
     /// The merged leaves that are not uploaded yet.
     bytes: Vec<u8>,
@@ -44,8 +44,8 @@ type LeafInput = (Option<u32>, Bytes);
 impl<'a> LeafMerge<'a> {
     pub(super) fn new(
         namespace: &'a Namespace,
-        base: Arc<Leaves>,
-        new_numbers: Vec<u32>,
+        (base, directory): (Arc<Leaves>, &Arc<Directory>),
+        renumbering: Arc<NewNumbers>,
         memory_bytes: usize,
     ) -> Self {
         Self {
@@ -54,8 +54,8 @@ impl<'a> LeafMerge<'a> {
             next_leaf: 0,
             uploaded: Vec::new(),
             output: Output {
-                merger: LeafMerger::new(Arc::clone(base.directory())),
-                new_numbers,
+                merger: LeafMerger::new(Arc::clone(directory)),
+                renumbering,
                 writer: DirectoryWriter::default(),
                 bytes: Vec::new(),
             },
@@ -109,20 +109,20 @@ impl<'a> LeafMerge<'a> {
         batch
     }
 
-    /// Uploads the last leaves, and the directory of an index of `n_vectors`.
+    /// Uploads the last leaves, and the directory of an index of `n_vectors`. Returns that, and the files of leaves.
     pub(super) async fn finish(
         self,
         appended: Directory,
         n_vectors: u32,
         files: &mut IndexFiles<'_>,
-    ) -> Result<WrittenIndex> {
+    ) -> Result<(ObjectRef, Vec<ObjectRef>)> {
         let (output, mut leaves) = (self.output, self.uploaded);
         if !output.bytes.is_empty() {
             leaves.push(files.upload(output.bytes).await?);
         }
         let directory = output.merger.finish(appended, n_vectors);
         let directory = files.upload(output.writer.finish(Some(&directory))).await?;
-        Ok(WrittenIndex { directory, leaves })
+        Ok((directory, leaves))
     }
 }
 
@@ -130,10 +130,7 @@ impl Output {
     /// Merges a batch with the leaves of the base that are not empty, which are ascending.
     fn push(&mut self, batch: &[LeafInput], base_leaves: Vec<(u32, Bytes)>) {
         let mut base_leaves = base_leaves.into_iter().peekable();
-        let renumber = |number: u32| {
-            let new_number = self.new_numbers.get(number as usize).copied();
-            new_number.filter(|number| *number != NO_NUMBER)
-        };
+        let renumber = |number| self.renumbering.get(number);
         for (base_leaf, appended_bytes) in batch {
             let found = base_leaves.next_if(|(leaf, _)| Some(*leaf) == *base_leaf);
             let (base_bytes, start) = (found.unwrap_or_default().1, self.bytes.len());

@@ -1,6 +1,7 @@
 //! Vector indexes across segments: builds them in the background, and drops damaged and obsolete ones.
 //!
-//! Owns: when this node builds (`mod.rs`), the build (`build.rs`, with `members.rs` and `leaf_merge.rs`), the rows that a merge
+//! Owns: when this node builds (`mod.rs`), the build (`build.rs`; then `whole.rs` or `tree/`), that of a distributed load
+//! (`unpublished.rs`), the rows that a merge
 //! moves (`moved_rows.rs`). Must not know: which rows are worth an index (`lsm::vector_policy`), what leaves hold.
 //!
 //! The steps are claim, read the vectors several times, upload, commit. The claim reserves the segments like that of a merge, so
@@ -11,6 +12,9 @@ mod files;
 mod leaf_merge;
 mod members;
 mod moved_rows;
+mod tree;
+mod unpublished;
+mod whole;
 
 use std::sync::Arc;
 
@@ -38,8 +42,9 @@ use crate::namespace::{Namespace, View, not_found};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::shutdown::Shutdown;
 
-pub(crate) use self::build::index_unpublished;
 pub(super) use self::moved_rows::MovedRows;
+pub(crate) use self::tree::{run_task, run_task_for_peer};
+pub(crate) use self::unpublished::{advance_unpublished, index_unpublished};
 
 /// Quiet periods that a build waits for without progress of the merges, so that steady writes do not put it off forever.
 const QUIET_WAITS_MAX: u32 = 20;
@@ -109,10 +114,7 @@ async fn step(namespace: &Arc<Namespace>) -> bool {
 
 /// Returns whether an index was built.
 async fn drop_damaged_and_build(namespace: &Arc<Namespace>) -> Result<bool> {
-    let damaged_files = std::mem::take(&mut *namespace.vector_builder.damaged_files.lock());
-    for key in damaged_files {
-        drop_damaged_index(namespace, &key).await?;
-    }
+    drop_damaged(namespace).await?;
     if !namespace
         .view()
         .needs_vector_index(&namespace.shared.options)
@@ -125,7 +127,17 @@ async fn drop_damaged_and_build(namespace: &Arc<Namespace>) -> Result<bool> {
         () = wait_until_quiet(namespace) => {}
     }
     let _running = namespace.vector_builder.run_lock.lock().await;
+    // An append would fail on damage that was found during the wait.
+    drop_damaged(namespace).await?;
     build_next(namespace, BuildReason::Background).await
+}
+
+async fn drop_damaged(namespace: &Arc<Namespace>) -> Result<()> {
+    let damaged_files = std::mem::take(&mut *namespace.vector_builder.damaged_files.lock());
+    for key in damaged_files {
+        drop_damaged_index(namespace, &key).await?;
+    }
+    Ok(())
 }
 
 /// Waits until the segments stop changing: an index that is built in the middle of a load would soon be replaced.

@@ -94,6 +94,7 @@ impl MemoryIndexes {
             stats: index.rebuilt_index.stats.clone(),
             unindexed: index.rebuilt_index.unindexed.clone(),
             texts: Some(index.rebuilt_index.texts.clone()),
+            tenant: index.rebuilt_index.tenant,
             ..segment.clone()
         });
         self.release_unused();

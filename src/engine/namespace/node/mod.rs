@@ -245,12 +245,8 @@ impl NodeState {
             }
         }
         for segment in state.segments.iter().take(PREFETCHED_SEGMENTS_MAX) {
-            let reader = self.reader(segment);
-            reads.push(if prefetch.needs_lead(segment) {
-                async move { drop(reader.footer().await) }.boxed()
-            } else {
-                async move { drop(reader.footer_alone().await) }.boxed()
-            });
+            let (reader, lead) = (self.reader(segment), prefetch.lead(segment));
+            reads.push(async move { drop(reader.footer_with_lead(lead).await) }.boxed());
         }
         future::join_all(reads).await;
     }

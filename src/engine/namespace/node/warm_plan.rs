@@ -15,6 +15,7 @@ use crate::segment::{
     resident_leaf_bytes_max,
 };
 use crate::store::cache::{Admission, BlockCache};
+use crate::types::ObjectRef;
 
 /// A range of a segment's file.
 type FilePart = (SegmentReader, SegmentFile, Range<u64>);
@@ -22,8 +23,8 @@ type FilePart = (SegmentReader, SegmentFile, Range<u64>);
 /// This server's share of a view, as far as the cache has room.
 #[derive(Debug)]
 pub(super) struct WarmupPlan {
-    /// Each with the bytes of its leaves to load.
-    indexes: Vec<(VectorIndexReader, u64)>,
+    /// Each with the files of leaves that this server holds, and the bytes of them to load.
+    indexes: Vec<(VectorIndexReader, Vec<bool>, u64)>,
     keeps_leaves_resident: bool,
     parts: Vec<FilePart>,
     room_bytes: u64,
@@ -40,10 +41,34 @@ impl WarmupPlan {
         let holds = |hash: u128| shards.is_none_or(|shards| shards.holds(hash as u64));
         let scans_all_leaves = leaves_fit(&view.vector_indexes, cache)
             && shards.is_none_or(Shards::includes_this_server);
-        let indexes = view.vector_indexes.iter();
-        let indexes =
-            indexes.filter(|reader| scans_all_leaves || holds(reader.index().directory.hash));
-        let leaf_bytes: u64 = indexes.clone().map(VectorIndexReader::leaf_bytes).sum();
+        let mut indexes = Vec::new();
+        for reader in view.vector_indexes.iter() {
+            let index = reader.index();
+            let key = |file: &ObjectRef| {
+                if index.tree.is_some() {
+                    file.hash
+                } else {
+                    index.directory.hash
+                }
+            };
+            let is_held = Vec::from_iter(
+                index
+                    .leaves
+                    .iter()
+                    .map(|file| scans_all_leaves || holds(key(file))),
+            );
+            let held_files = index
+                .leaves
+                .iter()
+                .zip(&is_held)
+                .filter(|(_, is_held)| **is_held);
+            let n_bytes: u64 = held_files.map(|(file, _)| file.bytes).sum();
+            // Every server ranks the leaves of a tree.
+            if scans_all_leaves || index.tree.is_some() || holds(index.directory.hash) {
+                indexes.push((reader.clone(), is_held, n_bytes));
+            }
+        }
+        let leaf_bytes: u64 = indexes.iter().map(|(.., n_bytes)| n_bytes).sum();
         let is_share = shards.is_some_and(|shards| !shards.is_local());
         let mut plan = Self {
             indexes: Vec::new(),
@@ -52,9 +77,9 @@ impl WarmupPlan {
             room_bytes: cache.room_bytes(),
             planned_bytes: 0,
         };
-        for reader in indexes {
-            let n_bytes = plan.take_room(reader.leaf_bytes());
-            plan.indexes.push((reader.clone(), n_bytes));
+        for (reader, is_held, n_bytes) in indexes {
+            let n_bytes = plan.take_room(n_bytes);
+            plan.indexes.push((reader, is_held, n_bytes));
         }
         let striped = shards.filter(|_| !view.schema.vectors().is_empty());
         let (mut documents, mut spare_codes) = (Vec::new(), Vec::new());
@@ -93,8 +118,8 @@ impl WarmupPlan {
 
     /// Loads everything, and counts it in `bytes_ready`. Errors: from the cache. Cancel safe: loaded parts stay cached.
     pub(super) async fn load(self, bytes_ready: &AtomicU64) -> Result<()> {
-        for (reader, n_bytes) in &self.indexes {
-            match self.load_leaves(reader, *n_bytes).await {
+        for (reader, is_held, n_bytes) in &self.indexes {
+            match self.load_leaves(reader, is_held, *n_bytes).await {
                 // The next query reports it for repair, and reads the segments instead.
                 Err(error) if reader.is_damaged_by(&error) => {}
                 outcome => outcome?,
@@ -109,13 +134,20 @@ impl WarmupPlan {
         reads.buffer_unordered(PART_CONCURRENCY).try_collect().await
     }
 
-    async fn load_leaves(&self, reader: &VectorIndexReader, n_bytes: u64) -> Result<()> {
+    async fn load_leaves(
+        &self,
+        reader: &VectorIndexReader,
+        is_held: &[bool],
+        n_bytes: u64,
+    ) -> Result<()> {
         // Searches would soon make a resident copy of leaves in the block cache, and so evict documents.
-        if self.keeps_leaves_resident && reader.make_resident().await? {
+        if self.keeps_leaves_resident && !is_held.contains(&false) && reader.make_resident().await?
+        {
             return Ok(());
         }
-        if let Some(leaves) = reader.open().await?.leaves {
-            let mut runs = leaves.runs(n_bytes, Admission::Keep);
+        if let Some(leaves) = reader.open_all_pages().await? {
+            reader.open().await?;
+            let mut runs = leaves.runs(|file| is_held[file], n_bytes, Admission::Keep);
             while runs.try_next().await?.is_some() {}
         }
         Ok(())

@@ -93,6 +93,7 @@ pub(in crate::read) fn complete_schema(
                     regex: old_attribute.regex || new_attribute.regex,
                     glob: old_attribute.glob || new_attribute.glob,
                     fuzzy: old_attribute.fuzzy || new_attribute.fuzzy,
+                    tenant: old_attribute.tenant,
                     full_text: old_attribute.full_text.or(new_attribute.full_text),
                     optional: old_attribute.optional || new_attribute.optional,
                     embedding: old_attribute.embedding.clone(),

@@ -133,7 +133,7 @@ pub(crate) async fn estimate(
     let subqueries = bind_off_loop(request, &schema, &shared.compute).await?;
     let counts = count_all(namespace, &view, &subqueries, basis).await;
     let is_remote = shared.bucket.kind() == StoreKind::Http;
-    let prefetch = Prefetch::for_request(request, &view.schema).among(&view.state.segments);
+    let prefetch = Prefetch::for_request(request, &view.schema).among(&view.state);
     let replay = |is_cold| {
         let index_reads = IndexReads::new(is_remote, is_cold);
         Replay::run(&view, &subqueries, &counts, index_reads, |reader| {

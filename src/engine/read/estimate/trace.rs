@@ -82,13 +82,11 @@ impl<'a> Trace<'a> {
             metadata,
             is_cold,
             is_on_disk,
-            lead: needs_footer.then_some(
-                if is_remote && (!is_cold || prefetch.needs_lead(segment)) {
-                    segment.footer.lead.min(segment.footer.offset)
-                } else {
-                    0
-                },
-            ),
+            lead: needs_footer.then_some(match (is_remote, is_cold) {
+                (false, _) => 0,
+                (true, false) => segment.footer.lead.min(segment.footer.offset),
+                (true, true) => prefetch.lead(segment).min(segment.footer.offset),
+            }),
             blocks: BTreeSet::new(),
             pieces: BTreeSet::new(),
             stages: BTreeSet::new(),

@@ -17,6 +17,7 @@ use crate::read::scan::selectivity::count_matches;
 use crate::read::source::{Part, Source};
 use crate::read::vector::inputs::NearestQuery;
 use crate::read::vector::plan::{CodesPlace, Strategy, VectorPlan, usable_indexes};
+use crate::read::vector::tenants::{TenantScan, tenants_of};
 use crate::types::WalSeq;
 
 /// Maximum segments that a plan lists individually.
@@ -86,12 +87,17 @@ pub(in crate::read) async fn describe(
             1,
             format_args!("tail: {tail} rows scanned in memory"),
         );
-        let vector_plan = describe_vector_indexes(&mut text, source, &parts, bound).await?;
+        let tenant_scan = describe_tenants(&mut text, source, &parts, bound).await;
+        let vector_plan = match tenant_scan.suffices() {
+            true => VectorPlan::default(),
+            false => describe_vector_indexes(&mut text, source, &parts, bound).await?,
+        };
         for (part, verdict) in parts.iter().take(SEGMENTS_LISTED_MAX) {
             let segment = part.reader.segment();
             let description = async {
                 let filter_text = describe_filter(part, *verdict, bound).await?;
-                let search_text = describe_vector_search(part, bound, &vector_plan).await?;
+                let search_text =
+                    describe_vector_search(part, bound, &vector_plan, &tenant_scan).await?;
                 Ok(format!("{filter_text}{search_text}"))
             };
             let description = description
@@ -161,6 +167,33 @@ fn approximate_search(bound: &BoundSubquery) -> Option<NearestQuery<'_>> {
     }
 }
 
+/// Describes the codes of the tenants that a search is confined to, if it is.
+async fn describe_tenants(
+    text: &mut String,
+    source: &Source,
+    parts: &[(Part, Verdict)],
+    bound: &BoundSubquery,
+) -> TenantScan {
+    let (BoundSubquery::Rows(query), Some(nearest)) = (bound, approximate_search(bound)) else {
+        return TenantScan::default();
+    };
+    let Some(tenants) = tenants_of(source, query, nearest) else {
+        return TenantScan::default();
+    };
+    let scan = TenantScan::open(
+        parts.iter().map(|(part, _)| part).collect(),
+        &tenants,
+        nearest,
+    )
+    .await;
+    write_line(
+        text,
+        1,
+        format_args!("tenants: {} bytes of codes", scan.bytes()),
+    );
+    scan
+}
+
 /// Describes the vector indexes that a search probes if all live rows match, and returns that plan.
 async fn describe_vector_indexes(
     text: &mut String,
@@ -208,6 +241,7 @@ async fn describe_vector_search(
     part: &Part,
     bound: &BoundSubquery,
     plan: &VectorPlan,
+    tenant_scan: &TenantScan,
 ) -> Result<String> {
     let Some(nearest) = approximate_search(bound) else {
         return Ok(String::new());
@@ -218,6 +252,9 @@ async fn describe_vector_search(
     );
     if n_indexed == n_rows {
         return Ok("; its rows are found in the vector index, unless few match".to_owned());
+    }
+    if tenant_scan.covers(part) {
+        return Ok("; the codes of its tenants are scanned".to_owned());
     }
     let clusters = part
         .reader

@@ -12,6 +12,7 @@ use super::filter::{matching_rows, narrow};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, RowMask, Verdict};
+use crate::index::tenants::Tenants;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
 use crate::query::request::QueryRequest;
 use crate::read::source::{Part, Source, TailRows};
@@ -39,6 +40,7 @@ pub(in crate::read) async fn restrict(
     if let Some(filter) = &policy.filter {
         // A filter that does not fit this namespace shows nothing: its error would describe hidden attributes.
         let filter = filter::bind(filter, &source.schema).unwrap_or(BoundFilter::Constant(false));
+        source.tenants = Tenants::of(&filter, &source.schema);
         let mask_futures: Vec<_> = source
             .parts()
             .into_iter()

@@ -7,7 +7,7 @@ use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::fleet::messages::PeerResponse;
-use crate::fleet::scans::{Rerank, Scan, ScanResult, SegmentList, VisibleRows};
+use crate::fleet::scans::{LeafRead, Rerank, Scan, ScanResult, SegmentList, VisibleRows};
 use crate::namespace::{Namespace, ReportDue, View, Visibility};
 use crate::read::merge::kth_in_segments;
 use crate::read::scan::top::into_result;
@@ -70,6 +70,29 @@ pub(crate) async fn answer_rerank(
         &source,
         report,
         into_result(tops, &numbers, max_distance),
+    ))
+}
+
+/// Reads leaves of a tree for another server. Errors: from the cache; `Unavailable` if the tree has been replaced.
+#[boxed]
+pub(crate) async fn answer_leaves(
+    namespace: &Arc<Namespace>,
+    request: &LeafRead,
+) -> Result<PeerResponse> {
+    let find = |view: &View| {
+        view.vector_indexes
+            .iter()
+            .find(|reader| reader.index().key() == request.directory)
+            .cloned()
+    };
+    let view = namespace.view();
+    let reader = match find(&view) {
+        None if view.seq < request.list.seq => find(&*namespace.current_view().await?),
+        reader => reader,
+    };
+    let reader = reader.ok_or_else(|| Error::unavailable("a vector index has been replaced"))?;
+    Ok(PeerResponse::Leaves(
+        reader.read_located(&request.leaves).await?.concat().into(),
     ))
 }
 

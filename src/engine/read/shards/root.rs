@@ -86,17 +86,16 @@ fn indexed_attribute(query: &BoundQuery) -> Option<AttrId> {
         .map(|nearest| nearest.attribute)
 }
 
-/// Whether the root scans all leaves and shares only the rerank. That saves a call, and spreads the scans of a single index.
+/// Whether the root scans all leaves and shares only the rerank. That saves a call, and spreads the scans of a single index. It fetches
+/// the leaves of a tree from their servers.
 fn probes_at_root(source: &Source, spread: &Spread, query: &BoundQuery) -> bool {
-    let has_index = |attribute| {
-        source
-            .vector_indexes
-            .iter()
-            .any(|reader| reader.index().attribute == attribute)
-    };
-    indexed_attribute(query).is_some_and(has_index)
-        && spread.shards.includes_this_server()
-        && leaves_fit(&source.vector_indexes, &source.cache)
+    let (attribute, indexes) = (indexed_attribute(query), source.vector_indexes.iter());
+    let mut indexes = indexes
+        .map(VectorIndexReader::index)
+        .filter(|index| Some(index.attribute) == attribute);
+    spread.shards.includes_this_server()
+        && indexes
+            .any(|index| index.tree.is_some() || leaves_fit(&source.vector_indexes, &source.cache))
 }
 
 #[boxed]

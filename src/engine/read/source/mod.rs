@@ -16,6 +16,7 @@ use super::index_fallback::UnreadableIndexes;
 use super::warmup::WarmupQueue;
 use crate::ThreadSafe;
 use crate::filter::RowMask;
+use crate::index::tenants::Tenants;
 use crate::lsm::TailView;
 use crate::namespace::{NodeState, RecallFloor, View, Visibility};
 use crate::query::plan::Plan;
@@ -45,6 +46,8 @@ pub(crate) struct Source {
     pub(super) tail_rows: Option<Arc<TailRows>>,
     /// Whether a row security policy applies, so that the response must not describe segments.
     pub(super) is_restricted: bool,
+    /// The tenants that such a policy confines the rows to.
+    pub(super) tenants: Option<Tenants>,
     pub(crate) segments: Arc<[SegmentReader]>,
     pub(crate) vector_indexes: Arc<[VectorIndexReader]>,
     /// The visible rows of each segment.
@@ -85,6 +88,7 @@ impl Source {
             cutoffs: visibility.period.cutoffs,
             tail_rows: None,
             is_restricted: false,
+            tenants: None,
             segments: Arc::clone(&view.segments),
             vector_indexes: Arc::clone(&view.vector_indexes),
             live_masks: visibility.segments,

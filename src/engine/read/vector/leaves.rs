@@ -10,18 +10,20 @@ use futures::future::{join_all, try_join_all};
 use super::inputs::NearestQuery;
 use super::plan::IndexProbe;
 use super::rerank::rerank;
+use super::shared_leaves;
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
-use crate::read::source::{CandidateRow, DeferredRanges, Part, Source, find_part};
+use crate::read::source::{CandidateRow, DeferredRanges, Part, Source, Spread, find_part};
 use crate::read::warmup::WarmupJob;
 use crate::segment::{
-    Addresses, Leaves, OpenVectorIndex, ResidentLeaves, VectorIndexReader, resident_leaf_bytes_max,
+    Addresses, Leaves, OpenVectorIndex, ResidentLeaves, VectorIndexReader, leaves_fit,
+    resident_leaf_bytes_max,
 };
-use crate::store::cache::Admission;
+use crate::store::cache::{Admission, BlockCache};
 use crate::telemetry::Span;
-use crate::vector::leaves::JointSearch;
+use crate::vector::leaves::{JointSearch, Step};
 
 /// Maximum bytes of leaves that are read ahead at a time in the only index of a search.
 const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
@@ -48,7 +50,10 @@ struct LeafScan {
 
 /// An index that a search scans.
 struct ScannedIndex {
+    reader: VectorIndexReader,
     leaves: Arc<Leaves>,
+    /// Whether other servers hold most of the leaves.
+    is_shared: bool,
     resident_leaves: Option<Arc<ResidentLeaves>>,
     /// Leaves that have been read and not scanned yet. They are held here, since the cache may be too small for them.
     pending_leaves: BTreeMap<u32, Bytes>,
@@ -92,6 +97,8 @@ enum Pause {
     Complete,
     /// The next round would exceed the bytes that the scan was given.
     OverBudget,
+    /// The next round needs the pages of these groups of each index.
+    Pages(Vec<Vec<u32>>),
     /// The next round needs these leaves of each index.
     Missing(Vec<MissingLeaves>),
 }
@@ -139,8 +146,11 @@ pub(super) async fn search(
         .fold(1.0, f64::min);
     let (mut directories, mut scanned_indexes) = (Vec::new(), Vec::new());
     for (index, leaves, probe) in &probed {
-        directories.push(Arc::clone(leaves.directory()));
-        scanned_indexes.push(ScannedIndex::new(index, leaves, probe, parts, miss_rate));
+        directories.push(leaves.directory().clone());
+        scanned_indexes.push(ScannedIndex {
+            is_shared: is_shared(index, first_part.reader.cache(), nearest),
+            ..ScannedIndex::new(index, leaves, probe, parts, miss_rate)
+        });
     }
     let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
     for (position, (.., probe)) in probed.iter().enumerate() {
@@ -150,7 +160,9 @@ pub(super) async fn search(
         search,
         indexes: scanned_indexes,
     };
-    let scan = span.scope(pin!(complete(scan, first_part))).await?;
+    let scan = span
+        .scope(pin!(complete(scan, first_part, nearest.spread)))
+        .await?;
     // Indexes that fit only one at a time would evict each other again and again.
     let leaf_bytes = probed
         .iter()
@@ -163,6 +175,7 @@ pub(super) async fn search(
             first_part.reader.count_codes(scanned.memory_hit_bytes);
         }
         if all_fit
+            && !scanned.is_shared
             && scanned.resident_leaves.is_none()
             && let Some(load) = index.reader.record_leaf_reads(scanned.scanned_bytes)
         {
@@ -185,17 +198,34 @@ pub(super) async fn search(
     span.scope(pin!(rerank(parts, candidates, nearest))).await
 }
 
-/// Counts a search that has scanned the segments' codes for want of an index's leaves, so that a few of them have these loaded.
+/// Whether the servers of a sharded namespace divide the leaves of an index, which is a tree then.
+fn is_shared(index: &OpenVectorIndex, cache: &BlockCache, nearest: NearestQuery<'_>) -> bool {
+    nearest.spread.is_some()
+        && index.reader.index().tree.is_some()
+        && !leaves_fit(std::slice::from_ref(&index.reader), cache)
+}
+
+/// Counts a search that has scanned the segments' codes for want of the leaves of some of `all_readers`, so that a few such searches
+/// have these loaded.
 pub(super) fn record_spared_search(
-    reader: &VectorIndexReader,
+    readers: Vec<&VectorIndexReader>,
+    all_readers: &[&VectorIndexReader],
     part: &Part,
     nearest: NearestQuery<'_>,
 ) {
-    if reader.leaf_bytes() <= resident_leaf_bytes_max(part.reader.cache(), nearest.is_share)
-        && let Some(load) = reader.record_leaf_reads(reader.scan_code_bytes())
-    {
-        part.warmup
-            .schedule(WarmupJob::Leaves(reader.clone(), load));
+    let leaf_bytes = || {
+        all_readers
+            .iter()
+            .map(|reader| reader.leaf_bytes())
+            .sum::<u64>()
+    };
+    for reader in readers {
+        if leaf_bytes() <= resident_leaf_bytes_max(part.reader.cache(), nearest.is_share)
+            && let Some(load) = reader.record_leaf_reads(reader.scan_code_bytes())
+        {
+            part.warmup
+                .schedule(WarmupJob::Leaves(reader.clone(), load));
+        }
     }
 }
 
@@ -212,13 +242,19 @@ pub(super) async fn prefetch(
     }
     let probed = probed_indexes(indexes, probes);
     let directories = probed.iter().map(|(_, leaves, _)| leaves.directory());
-    let (directories, miss_rate) = (directories.cloned().collect(), source.miss_rate);
+    let (directories, miss_rate) = (directories.cloned().collect::<Vec<_>>(), source.miss_rate);
     let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
     let mut reads = Vec::new();
-    for (position, (_, leaves, probe)) in probed.into_iter().enumerate() {
+    for (position, (index, leaves, probe)) in probed.into_iter().enumerate() {
         let n_probes = probe.typical_probes(leaves.directory(), miss_rate);
+        let pages = search.upcoming_pages(position, read_ahead_leaves(n_probes));
+        if index.reader.load_pages(leaves, pages).await.is_err()
+            || is_shared(index, &source.cache, nearest)
+        {
+            continue;
+        }
         let certain_leaves = search.upcoming(position, n_probes.div_ceil(CERTAIN_PROBES_DIVISOR));
-        if needs_round_trip(leaves, &certain_leaves) {
+        if leaves.is_remote() && is_any_absent(leaves, &certain_leaves) {
             let upcoming_leaves = search.upcoming(position, read_ahead_leaves(n_probes));
             let remote_leaves = to_read_ahead(leaves, upcoming_leaves, read_ahead_bytes_max(probe));
             reads.push(leaves.read(remote_leaves, Admission::Keep));
@@ -227,16 +263,15 @@ pub(super) async fn prefetch(
     drop(join_all(reads).await);
 }
 
-fn needs_round_trip(leaves: &Leaves, wanted_leaves: &[u32]) -> bool {
-    let mut wanted_leaves = wanted_leaves.iter();
-    wanted_leaves.any(|leaf| leaves.needs_round_trip(*leaf))
+fn is_any_absent(leaves: &Leaves, wanted_leaves: &[u32]) -> bool {
+    wanted_leaves.iter().any(|leaf| !leaves.is_cached(*leaf))
 }
 
-/// The first of `upcoming_leaves` that need a round trip, within `max_bytes`.
+/// The first of `upcoming_leaves` that are not cached, within `max_bytes`.
 fn to_read_ahead(leaves: &Leaves, mut upcoming_leaves: Vec<u32>, max_bytes: u64) -> Vec<u32> {
     let mut total_bytes = 0;
     upcoming_leaves.retain(|leaf| {
-        let is_remote = total_bytes <= max_bytes && leaves.needs_round_trip(*leaf);
+        let is_remote = total_bytes <= max_bytes && !leaves.is_cached(*leaf);
         if is_remote {
             total_bytes += leaves.total_bytes(&[*leaf]);
         }
@@ -246,7 +281,7 @@ fn to_read_ahead(leaves: &Leaves, mut upcoming_leaves: Vec<u32>, max_bytes: u64)
 }
 
 /// Runs a scan to its end: on the calling task while it is short, then on the compute pool.
-async fn complete(mut scan: LeafScan, part: &Part) -> Result<LeafScan> {
+async fn complete(mut scan: LeafScan, part: &Part, spread: Option<&Spread>) -> Result<LeafScan> {
     let mut is_inline = true;
     loop {
         let max_bytes = if is_inline {
@@ -261,7 +296,8 @@ async fn complete(mut scan: LeafScan, part: &Part) -> Result<LeafScan> {
         match pause {
             Pause::Complete => return Ok(scan),
             Pause::OverBudget => is_inline = false,
-            Pause::Missing(leaves) => Box::pin(scan.fetch(leaves)).await?,
+            Pause::Pages(groups) => Box::pin(scan.load_pages(groups)).await?,
+            Pause::Missing(leaves) => Box::pin(scan.fetch(leaves, spread)).await?,
         }
     }
 }
@@ -269,7 +305,11 @@ async fn complete(mut scan: LeafScan, part: &Part) -> Result<LeafScan> {
 impl LeafScan {
     /// Scans round after round, as long as their leaves are in memory and the total stays within `max_bytes`.
     fn advance(&mut self, max_bytes: u64) -> Pause {
-        while let Some(round) = self.search.next_round() {
+        while let Some(step) = self.search.next_step() {
+            let round = match step {
+                Step::Load(groups) => return Pause::Pages(groups),
+                Step::Scan(round) => round,
+            };
             let bytes_after_round = (self.indexes.iter().zip(&round))
                 .map(|(index, leaves)| index.scanned_bytes + index.leaves.total_bytes(leaves));
             if bytes_after_round.sum::<u64>() > max_bytes {
@@ -291,19 +331,40 @@ impl LeafScan {
         Pause::Complete
     }
 
+    /// Loads pages of each index, and from a remote store also those that rank the leaves which it will read ahead.
+    async fn load_pages(&mut self, missing_groups: Vec<Vec<u32>>) -> Result<()> {
+        let mut loads = Vec::new();
+        for (position, (index, mut groups)) in self.indexes.iter().zip(missing_groups).enumerate() {
+            if index.leaves.is_remote() && !groups.is_empty() {
+                groups.extend(
+                    self.search
+                        .upcoming_pages(position, index.n_ahead(&self.search, position, 0)),
+                );
+            }
+            loads.push(index.reader.load_pages(&index.leaves, groups));
+        }
+        try_join_all(loads).await.map(drop)
+    }
+
     /// Reads leaves of each index, and with them its next ones if that saves a round trip.
-    async fn fetch(&mut self, missing_leaves: Vec<MissingLeaves>) -> Result<()> {
+    async fn fetch(
+        &mut self,
+        missing_leaves: Vec<MissingLeaves>,
+        spread: Option<&Spread>,
+    ) -> Result<()> {
         let mut reads = Vec::new();
         for (position, (index, missing)) in self.indexes.iter_mut().zip(missing_leaves).enumerate()
         {
             let mut leaves = missing.leaves;
-            if needs_round_trip(&index.leaves, &leaves) {
+            if (index.is_shared || index.leaves.is_remote())
+                && is_any_absent(&index.leaves, &leaves)
+            {
                 leaves.extend(index.leaves_ahead(&mut self.search, position, missing.n_before));
                 leaves.sort_unstable();
                 leaves.dedup();
             }
             if !leaves.is_empty() {
-                reads.push(index.read(leaves));
+                reads.push(index.read(leaves, spread));
             }
         }
         try_join_all(reads).await.map(drop)
@@ -323,7 +384,9 @@ impl ScannedIndex {
             .map(|member| find_part(parts, member.position).map(MemberFilter::new))
             .collect();
         Self {
+            reader: index.reader.clone(),
             leaves: Arc::clone(leaves),
+            is_shared: false,
             resident_leaves: index.reader.resident_leaves(),
             pending_leaves: BTreeMap::new(),
             addresses: Arc::clone(&index.addresses),
@@ -379,6 +442,12 @@ impl ScannedIndex {
         self.scanned_bytes += round_bytes;
     }
 
+    /// The number of leaves to read ahead, if so many of the round are at hand.
+    fn n_ahead(&self, search: &JointSearch, position: usize, n_before_missing: usize) -> usize {
+        let n_at_hand = search.work(position).clusters as usize + n_before_missing;
+        read_ahead_leaves(self.typical_probes.max(n_at_hand))
+    }
+
     /// The leaves to fetch in a round trip that is made anyway.
     fn leaves_ahead(
         &self,
@@ -386,15 +455,19 @@ impl ScannedIndex {
         position: usize,
         n_before_missing: usize,
     ) -> Vec<u32> {
-        let n_at_hand = search.work(position).clusters as usize + n_before_missing;
-        let n_ahead = read_ahead_leaves(self.typical_probes.max(n_at_hand));
+        let n_ahead = self.n_ahead(search, position, n_before_missing);
         let mut upcoming_leaves = search.upcoming(position, n_before_missing + n_ahead);
         upcoming_leaves.retain(|leaf| !self.pending_leaves.contains_key(leaf));
         to_read_ahead(&self.leaves, upcoming_leaves, self.read_ahead_bytes_max)
     }
 
-    async fn read(&mut self, leaves: Vec<u32>) -> Result<()> {
-        let leaf_bytes = self.leaves.read(leaves, Admission::Keep).await?;
+    async fn read(&mut self, leaves: Vec<u32>, spread: Option<&Spread>) -> Result<()> {
+        let leaf_bytes = match spread.filter(|_| self.is_shared) {
+            Some(spread) => {
+                shared_leaves::read(spread, self.reader.index(), &self.leaves, leaves).await?
+            }
+            None => self.leaves.read(leaves, Admission::Keep).await?,
+        };
         self.pending_leaves.extend(leaf_bytes);
         Ok(())
     }

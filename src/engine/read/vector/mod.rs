@@ -1,4 +1,4 @@
-//! Nearest-neighbour search in segments: in the vector indexes that span them, by each segment's clusters, or exact.
+//! Nearest-neighbour search in segments: in the vector indexes that span them, by each segment's clusters or its tenants' codes, or exact.
 //!
 //! Owns: the choice among these, and when to schedule a warm-up. Must not know: the tail. Read `plan.rs` first, then `search.rs`.
 //!
@@ -12,3 +12,5 @@ pub(super) mod plan;
 pub(super) mod rerank;
 pub(super) mod search;
 mod segments;
+mod shared_leaves;
+pub(super) mod tenants;

@@ -10,7 +10,7 @@ use crate::segment::{SegmentReader, VectorIndexReader};
 use crate::store::StoreKind;
 use crate::types::AttrId;
 use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
-use crate::vector::leaves::Directory;
+use crate::vector::leaves::LeafIndex;
 
 /// Codes are worth scoring if the matches are at least this many times the wanted rows.
 const CODED_MATCHES_PER_RESULT: usize = 4;
@@ -53,7 +53,7 @@ pub(in crate::read) struct IndexProbe {
 
 impl IndexProbe {
     /// Estimates the leaves that a search probes.
-    pub(in crate::read) fn typical_probes(&self, directory: &Directory, miss_rate: f64) -> usize {
+    pub(in crate::read) fn typical_probes(&self, directory: &LeafIndex, miss_rate: f64) -> usize {
         let probes_alone = directory.typical_probes(self.neighbours, miss_rate);
         (probes_alone as f64 * self.depth).ceil() as usize
     }

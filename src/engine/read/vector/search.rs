@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::future::{join_all, try_join, try_join_all};
+use futures::future::{join_all, try_join, try_join_all, try_join3};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::filter::filter_part;
 use super::inputs::NearestQuery;
 use super::plan::{SCANNED_BYTES_MAX, VectorPlan, usable_indexes};
+use super::tenants::{TenantScan, tenants_of};
 use super::{leaves, segments};
 use crate::error::Result;
 use crate::filter::{BoundFilter, Verdict};
@@ -31,7 +32,19 @@ pub(in crate::read) async fn scan(
     if parts.is_empty() {
         return Ok(Vec::new());
     }
-    let readers = usable_indexes(&source.vector_indexes, nearest);
+    let tenant_scan = match tenants_of(source, query, nearest) {
+        Some(tenants) => {
+            TenantScan::open(
+                parts.iter().map(|(part, _)| part).collect(),
+                &tenants,
+                nearest,
+            )
+            .await
+        }
+        None => TenantScan::default(),
+    };
+    let mut readers = usable_indexes(&source.vector_indexes, nearest);
+    readers.retain(|_| !tenant_scan.suffices());
     let may_defer = !readers.is_empty();
     let is_filtered = |(_, verdict): &&(Part, Verdict)| *verdict != Verdict::Always;
     let filtered_segments = parts.iter().filter(is_filtered);
@@ -43,6 +56,9 @@ pub(in crate::read) async fn scan(
         parts
     };
     let open_and_prefetch = async {
+        if tenant_scan.suffices() && !is_filter_done.load(Ordering::Relaxed) {
+            tenant_scan.prefetch().await;
+        }
         let indexes = open_indexes(source, readers).await?;
         if let Some(filter) = &query.filter
             && !is_filter_done.load(Ordering::Relaxed)
@@ -60,7 +76,7 @@ pub(in crate::read) async fn scan(
         Ok(indexes)
     };
     let (parts, indexes) = try_join(filter_parts, open_and_prefetch).await?;
-    search_intact(source, &parts, indexes, nearest).await
+    search_intact(source, &parts, indexes, &tenant_scan, nearest).await
 }
 
 /// Like [`scan`], among all visible rows of the source's segments.
@@ -71,7 +87,7 @@ pub(in crate::read) async fn scan_unfiltered(
     let mut parts = source.parts();
     divide_cache_budget(source.scan_bytes, parts.iter_mut());
     let indexes = open_indexes(source, usable_indexes(&source.vector_indexes, nearest)).await?;
-    search_intact(source, &parts, indexes, nearest).await
+    search_intact(source, &parts, indexes, &TenantScan::default(), nearest).await
 }
 
 /// Runs the plan, and again without each index that turns out to be damaged.
@@ -79,10 +95,11 @@ async fn search_intact(
     source: &Source,
     parts: &[Part],
     mut indexes: Vec<OpenVectorIndex>,
+    tenant_scan: &TenantScan,
     nearest: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
     loop {
-        let error = match run_plan(parts, &indexes, nearest).await {
+        let error = match run_plan(parts, &indexes, tenant_scan, nearest).await {
             Ok(tops) => return Ok(tops),
             Err(error) => error,
         };
@@ -190,6 +207,7 @@ async fn open_unless_damaged(
 async fn run_plan(
     parts: &[Part],
     indexes: &[OpenVectorIndex],
+    tenant_scan: &TenantScan,
     nearest: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
     let readers: Vec<&VectorIndexReader> = indexes.iter().map(|index| &index.reader).collect();
@@ -207,14 +225,19 @@ async fn run_plan(
         })
     });
     if let Some(part) = parts.first() {
-        for index in &plan.cold_indexes {
-            leaves::record_spared_search(readers[*index], part, nearest);
-        }
+        let cold_readers = plan.cold_indexes.iter().map(|index| readers[*index]);
+        leaves::record_spared_search(cold_readers.collect(), &readers, part, nearest);
     }
-    let remaining_parts: Vec<Part> = parts
+    let (tenant_parts, remaining_parts): (Vec<Part>, Vec<Part>) = parts
         .iter()
         .filter_map(|part| without_probed_rows(part, &plan, indexes))
-        .collect();
+        .partition(|part| tenant_scan.covers(part));
+    let in_tenants = async {
+        match tenant_parts.is_empty() {
+            true => Ok(Vec::new()),
+            false => tenant_scan.search(&tenant_parts, nearest).await,
+        }
+    };
     // Boxed: this future is large and would be moved with every search.
     let in_indexes = Box::pin(leaves::search(indexes, &plan.probes, parts, nearest));
     let in_segments = async {
@@ -230,8 +253,9 @@ async fn run_plan(
         let is_beside_index = 2 * n_rows(&remaining_parts) < n_rows(parts);
         segments::search(remaining_parts, nearest, is_beside_index).await
     };
-    let (index_tops, mut tops) = try_join(in_indexes, in_segments).await?;
-    tops.extend(index_tops);
+    let (index_tops, mut tops, tenant_tops) =
+        try_join3(in_indexes, in_segments, in_tenants).await?;
+    tops.extend(index_tops.into_iter().chain(tenant_tops));
     Ok(tops)
 }
 

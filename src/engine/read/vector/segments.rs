@@ -76,10 +76,7 @@ pub(super) async fn search(
             part.reader.resident_codes(nearest.attribute),
             part.live_mask.count(),
         );
-        let place = match codes.is_whole() {
-            true => CodesPlace::Memory,
-            false => CodesPlace::store_of(&part.reader),
-        };
+        let place = CodesPlace::of(&part.reader, nearest.attribute);
         let strategy = Strategy::choose(&clusters, matching, nearest.k, place);
         let segment = ClusteredPart {
             strategy,

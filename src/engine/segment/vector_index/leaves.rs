@@ -8,28 +8,46 @@ use futures::future::try_join_all;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
 use crate::error::Result;
-use crate::format::vector_index::{LeafDirectory, LeafLocation};
+use crate::format::vector_index::{LeafDirectory, LeafLocation, TreeRoot, in_object};
 use crate::lsm::VectorIndex;
 use crate::runtime::ComputePool;
 use crate::runtime::allocator::use_huge_pages;
 use crate::store::StoreKind;
 use crate::store::cache::{Admission, BlockCache, CachedFile, SummedPiece};
-use crate::vector::leaves::Directory;
+use crate::types::{DistanceMetric, ObjectRef};
+use crate::vector::leaves::{LeafIndex, Tree};
 
 /// Leaves at most this far apart share a request to a remote store.
 pub const REMOTE_GAP_BYTES: u64 = 48 << 10;
 /// Bytes per read, and reads in flight, when all leaves are read; few, to leave permits for queries.
 const RUN_BYTES: u64 = 4 << 20;
 const RUN_CONCURRENCY: usize = 4;
+/// Pages of a tree that are read and decoded at once.
+const PAGES_PER_READ: usize = 1_024;
 /// Leaves that are looked up to tell how many are cached.
 const SAMPLED_LEAVES: usize = 64;
 
 /// The directory of an index, and access to its leaves.
 #[derive(Debug)]
 pub struct Leaves {
+    files: LeafFiles,
+    directory: Directory,
+    index: LeafIndex,
+    /// The files of a tree's pages.
+    page_files: Vec<CachedFile>,
+}
+
+#[derive(Debug)]
+enum Directory {
+    Whole(LeafDirectory),
+    Tree(TreeRoot),
+}
+
+/// The files of an index's leaves, which are read without its directory.
+#[derive(Debug)]
+pub(super) struct LeafFiles {
     cache: Arc<BlockCache>,
     is_remote: bool,
-    directory: LeafDirectory,
     files: Vec<CachedFile>,
 }
 
@@ -45,74 +63,193 @@ impl ResidentLeaves {
     }
 }
 
-impl Leaves {
-    pub(super) fn new(
-        cache: &Arc<BlockCache>,
-        store_kind: StoreKind,
-        index: &VectorIndex,
-        directory: LeafDirectory,
-    ) -> Self {
-        let files = index.leaves.iter().map(|file| CachedFile {
-            path: file.path.as_str().into(),
-            bytes: file.bytes,
-            hash: cache.name_of(file.hash),
-            // Each leaf has its own checksum.
-            sums: Arc::default(),
-        });
+fn cached_file(cache: &BlockCache, file: &ObjectRef) -> CachedFile {
+    CachedFile {
+        path: file.path.as_str().into(),
+        bytes: file.bytes,
+        hash: cache.name_of(file.hash),
+        // Each leaf and each page has its own checksum.
+        sums: Arc::default(),
+    }
+}
+
+impl LeafFiles {
+    pub(super) fn new(cache: &Arc<BlockCache>, store_kind: StoreKind, index: &VectorIndex) -> Self {
         Self {
             cache: Arc::clone(cache),
             is_remote: store_kind == StoreKind::Http,
-            directory,
-            files: files.collect(),
+            files: index
+                .leaves
+                .iter()
+                .map(|file| cached_file(cache, file))
+                .collect(),
         }
     }
 
+    /// Reads ascending leaves. Errors: `Corrupted` naming the file; from the cache. Cancel safe.
+    pub(super) async fn read(
+        &self,
+        leaves: &[LeafLocation],
+        admission: Admission,
+    ) -> Result<Vec<Bytes>> {
+        let mut reads = Vec::new();
+        for same_file in leaves.chunk_by(|a, b| a.file == b.file) {
+            reads.push(self.read_in_file(same_file, admission));
+        }
+        Ok(try_join_all(reads).await?.into_iter().flatten().collect())
+    }
+
+    async fn read_in_file(
+        &self,
+        leaves: &[LeafLocation],
+        admission: Admission,
+    ) -> Result<Vec<Bytes>> {
+        let piece = |location: &LeafLocation| SummedPiece {
+            range: location.range.clone(),
+            checksum: location.checksum,
+        };
+        let pieces: Vec<SummedPiece> = leaves.iter().map(piece).collect();
+        let gap_bytes = if self.is_remote { REMOTE_GAP_BYTES } else { 0 };
+        let file = &self.files[leaves[0].file];
+        self.cache
+            .read_summed(file, &pieces, gap_bytes, admission)
+            .await
+    }
+}
+
+impl Leaves {
+    /// Decodes the directory of an index; `None` if no row has a vector. Errors: `Corrupted` naming it; `Unavailable`.
+    pub(super) fn decode(
+        files: LeafFiles,
+        index: &VectorIndex,
+        (metric, dims): (DistanceMetric, usize),
+        bytes: &[u8],
+    ) -> Result<Option<Self>> {
+        let directory = match index.tree {
+            Some(_) => Some(Directory::Tree(TreeRoot::decode(
+                index, metric, dims, bytes,
+            )?)),
+            None => LeafDirectory::decode(index, metric, dims, bytes)?.map(Directory::Whole),
+        };
+        let page_files = index.tree.iter().flat_map(|tree| &tree.pages);
+        Ok(directory.map(|directory| Self {
+            index: match &directory {
+                Directory::Whole(whole) => LeafIndex::Whole(Arc::clone(&whole.directory)),
+                Directory::Tree(root) => LeafIndex::Tree(Arc::clone(&root.tree)),
+            },
+            page_files: page_files
+                .map(|file| cached_file(&files.cache, file))
+                .collect(),
+            files,
+            directory,
+        }))
+    }
+
     /// The centroids and the sizes of the leaves.
-    pub fn directory(&self) -> &Arc<Directory> {
-        &self.directory.directory
+    pub fn directory(&self) -> &LeafIndex {
+        &self.index
+    }
+
+    /// The same, if the index is a tree.
+    pub fn tree(&self) -> Option<&Arc<Tree>> {
+        match &self.directory {
+            Directory::Whole(_) => None,
+            Directory::Tree(root) => Some(&root.tree),
+        }
+    }
+
+    /// Whether the store is reached over a network.
+    pub fn is_remote(&self) -> bool {
+        self.files.is_remote
+    }
+
+    /// Locates a leaf whose page is loaded; `None` if it is empty.
+    pub fn locate(&self, leaf: u32) -> Option<LeafLocation> {
+        match &self.directory {
+            Directory::Whole(whole) => whole.locate(leaf),
+            Directory::Tree(root) => root.locate(leaf),
+        }
     }
 
     /// The total size of some leaves.
     pub fn total_bytes(&self, leaves: &[u32]) -> u64 {
-        let ranges = leaves.iter().map(|leaf| self.directory().range(*leaf));
+        let ranges = leaves.iter().map(|leaf| self.index.range(*leaf));
         ranges.map(|range| range.end - range.start).sum()
     }
 
     /// The bytes of a leaf, if they are in memory.
     pub fn in_memory(&self, leaf: u32) -> Option<Bytes> {
-        match self.directory.locate(leaf) {
+        let LeafFiles { cache, files, .. } = &self.files;
+        match self.locate(leaf) {
             None => Some(Bytes::new()),
-            Some(location) => self
-                .cache
-                .piece(&self.files[location.file], &location.range),
+            Some(location) => cache.piece(&files[location.file], &location.range),
         }
     }
 
     /// Whether memory or disk holds a leaf.
     pub fn is_cached(&self, leaf: u32) -> bool {
-        let location = self.directory.locate(leaf);
-        location.is_none_or(|location| {
-            self.cache
-                .holds(&self.files[location.file], &location.range)
-        })
+        let LeafFiles { cache, files, .. } = &self.files;
+        self.locate(leaf)
+            .is_none_or(|location| cache.holds(&files[location.file], &location.range))
     }
 
-    /// Estimates the share of the leaves that neither memory nor disk holds.
+    /// Estimates the share of the leaves that neither memory nor disk holds. One whose page is not loaded counts as such.
     pub fn absent_share(&self) -> f64 {
-        let n_leaves = self.directory().leaves();
+        let n_leaves = self.index.leaves();
         // Leaves are numbered by `u32`.
         let sample = (0..n_leaves as u32).step_by(n_leaves.div_ceil(SAMPLED_LEAVES));
-        let sample = sample.filter(|leaf| !self.directory().range(*leaf).is_empty());
-        let absent_leaves = sample.clone().filter(|leaf| !self.is_cached(*leaf));
+        let lacks_page = |leaf: &u32| self.tree().is_some_and(|tree| tree.leaf(*leaf).is_none());
+        let sample = sample.filter(|leaf| lacks_page(leaf) || self.locate(*leaf).is_some());
+        let absent_leaves = sample
+            .clone()
+            .filter(|leaf| lacks_page(leaf) || !self.is_cached(*leaf));
         absent_leaves.count() as f64 / sample.count().max(1) as f64
     }
 
-    /// Whether reading a leaf takes a round trip over the network.
-    pub fn needs_round_trip(&self, leaf: u32) -> bool {
-        self.is_remote && !self.is_cached(leaf)
+    /// Loads the pages of those groups of a tree that lack them. Errors: `Corrupted` naming the file; from the cache. Cancel safe.
+    pub(super) async fn load_pages(&self, mut groups: Vec<u32>) -> Result<()> {
+        let Some(tree) = self.tree() else {
+            return Ok(());
+        };
+        groups.retain(|group| tree.group(*group).is_none());
+        groups.sort_unstable();
+        groups.dedup();
+        for groups in groups.chunks(PAGES_PER_READ) {
+            let mut loads = Vec::new();
+            for same_file in
+                groups.chunk_by(|a, b| tree.locate(*a).partition == tree.locate(*b).partition)
+            {
+                loads.push(self.load_pages_of_file(tree, same_file));
+            }
+            try_join_all(loads).await?;
+        }
+        Ok(())
     }
 
-    /// Reads distinct leaves, and returns those that are not empty, ascending.
+    async fn load_pages_of_file(&self, tree: &Tree, groups: &[u32]) -> Result<()> {
+        let file = &self.page_files[tree.locate(groups[0]).partition];
+        let piece = |group: &u32| {
+            let location = tree.locate(*group);
+            SummedPiece {
+                range: location.range,
+                checksum: location.checksum,
+            }
+        };
+        let pieces: Vec<SummedPiece> = groups.iter().map(piece).collect();
+        // The tree keeps them in memory.
+        let pages = self
+            .files
+            .cache
+            .read_summed(file, &pieces, 0, Admission::Bypass)
+            .await?;
+        let mut pages = groups.iter().zip(pages);
+        pages.try_for_each(|(group, page)| {
+            tree.load(*group, &page)
+                .map_err(|error| in_object(error, &file.path))
+        })
+    }
+
+    /// Reads distinct leaves whose pages are loaded, and returns those that are not empty, ascending.
     ///
     /// Errors: `Corrupted` naming the file; from the cache. Cancel safe.
     pub async fn read(
@@ -121,48 +258,33 @@ impl Leaves {
         admission: Admission,
     ) -> Result<Vec<(u32, Bytes)>> {
         leaves.sort_unstable();
-        let locate = |leaf| Some((leaf, self.directory.locate(leaf)?));
-        let locations: Vec<(u32, LeafLocation)> = leaves.into_iter().filter_map(locate).collect();
-        let mut reads = Vec::new();
-        for same_file in locations.chunk_by(|a, b| a.1.file == b.1.file) {
-            reads.push(self.read_in_file(same_file, admission));
-        }
-        let leaf_bytes = try_join_all(reads).await?.into_iter().flatten();
-        let leaves = locations.iter().map(|(leaf, _)| *leaf);
-        Ok(leaves.zip(leaf_bytes).collect())
+        let locate = |leaf| Some((leaf, self.locate(leaf)?));
+        let (leaves, locations): (Vec<u32>, Vec<LeafLocation>) =
+            leaves.into_iter().filter_map(locate).unzip();
+        let leaf_bytes = self.files.read(&locations, admission).await?;
+        Ok(leaves.into_iter().zip(leaf_bytes).collect())
     }
 
-    async fn read_in_file(
-        &self,
-        leaves: &[(u32, LeafLocation)],
-        admission: Admission,
-    ) -> Result<Vec<Bytes>> {
-        let pieces: Vec<SummedPiece> = leaves
-            .iter()
-            .map(|(_, location)| SummedPiece {
-                range: location.range.clone(),
-                checksum: location.checksum,
-            })
-            .collect();
-        let gap_bytes = if self.is_remote { REMOTE_GAP_BYTES } else { 0 };
-        let file = &self.files[leaves[0].1.file];
-        self.cache
-            .read_summed(file, &pieces, gap_bytes, admission)
-            .await
-    }
-
-    /// Reads the leaves that start within the first `max_bytes`, in order, a run at a time. Errors: as `read`.
+    /// Reads the first `max_bytes` of the leaves in the files whose position passes `is_wanted`, in order, a run at a time. All pages
+    /// must be loaded. Errors: as `read`.
     pub fn runs(
         &self,
+        is_wanted: impl Fn(usize) -> bool,
         max_bytes: u64,
         admission: Admission,
     ) -> BoxStream<'_, Result<Vec<(u32, Bytes)>>> {
-        let start = |leaf: &u32| self.directory().range(*leaf).start;
+        let (mut runs, mut n_bytes) = (Vec::<Vec<u32>>::new(), 0);
         // Leaves are numbered by `u32`.
-        let leaves = 0..self.directory().leaves() as u32;
-        let leaves: Vec<u32> = leaves.take_while(|leaf| start(leaf) < max_bytes).collect();
-        let runs = leaves.chunk_by(|a, b| start(a) / RUN_BYTES == start(b) / RUN_BYTES);
-        let runs: Vec<Vec<u32>> = runs.map(<[u32]>::to_vec).collect();
+        for leaf in 0..self.index.leaves() as u32 {
+            let location = self
+                .locate(leaf)
+                .filter(|location| is_wanted(location.file));
+            if let Some(LeafLocation { range, .. }) = location.filter(|_| n_bytes < max_bytes) {
+                runs.resize((n_bytes / RUN_BYTES) as usize + 1, Vec::new());
+                runs[(n_bytes / RUN_BYTES) as usize].push(leaf);
+                n_bytes += range.end - range.start;
+            }
+        }
         stream::iter(runs)
             .map(move |run| self.read(run, admission))
             .buffered(RUN_CONCURRENCY)
@@ -170,8 +292,8 @@ impl Leaves {
     }
 
     pub(super) async fn read_all(&self, compute: &ComputePool) -> Result<ResidentLeaves> {
-        let mut bytes = Vec::with_capacity(self.directory().leaf_bytes() as usize);
-        let mut runs = self.runs(u64::MAX, Admission::Bypass);
+        let mut bytes = Vec::with_capacity(self.index.leaf_bytes() as usize);
+        let mut runs = self.runs(|_| true, u64::MAX, Admission::Bypass);
         while let Some(run) = runs.try_next().await? {
             run.iter()
                 .for_each(|(_, leaf)| bytes.extend_from_slice(leaf));

@@ -13,20 +13,23 @@ use futures::future::{try_join, try_join_all};
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_128;
 
+use self::leaves::LeafFiles;
 use super::load_trigger::{DueLoad, LoadTrigger};
 use super::reader::missing;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::segment::verify_object;
-use crate::format::vector_index::{LeafDirectory, decode_row_map};
-use crate::lsm::{IndexedRows, RowNumbers, State, VectorIndex};
+use crate::format::vector_index::{LeafLocation, decode_row_map};
+use crate::lsm::{IndexedRows, RowNumbers, Segment, State, VectorIndex};
 use crate::runtime::ComputePool;
-use crate::store::cache::{BlockCache, Shortcuts};
+use crate::store::cache::{Admission, BlockCache, Shortcuts};
 use crate::store::{Bucket, StoreKind, read_verified};
 use crate::types::{AttrId, AttributeType, DistanceMetric, ObjectRef};
 
 pub use self::addresses::{Addresses, MemberRows};
 pub use self::leaves::{Leaves, REMOTE_GAP_BYTES, ResidentLeaves};
 
+/// The most bytes of leaves that another server may ask for at once.
+const LOCATED_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of a scan code beside its signs: factors, the row number and padding.
 const SCAN_CODE_EXTRA_BYTES: u64 = 16;
 
@@ -96,33 +99,44 @@ impl IndexStorage {
             else {
                 return None;
             };
-            let members = members_of(state, index);
-            if let Some(reusable_reader) =
-                previous_readers.iter().find(|old| old.members() == members)
-            {
-                return Some(reusable_reader.clone());
-            }
-            let numberings = members
+            let members = members_of(&state.segments, index);
+            let reusable_reader = previous_readers
                 .iter()
-                .map(|member| (&member.indexed.numbering, member.n_rows));
-            let digest = xxh3_128(format!("{:?}", Vec::from_iter(numberings)).as_bytes());
-            Some(VectorIndexReader(Arc::new(Inner {
-                storage: self.clone(),
-                index: Arc::clone(index),
-                metric: state.schema.metric?,
-                dims: dims as usize,
-                members,
-                addresses_key: format!("{}#{digest:032x}", index.key()).into(),
-                shortcuts: Shortcuts::default(),
-                opening: Mutex::default(),
-                load_trigger: Arc::default(),
-            })))
+                .find(|old| old.members() == members)
+                .cloned();
+            let shape = (state.schema.metric?, dims as usize);
+            Some(reusable_reader.unwrap_or_else(|| self.reader(index, &state.segments, shape)))
         };
         state
             .vector_indexes()
             .into_iter()
             .filter_map(reader)
             .collect()
+    }
+
+    /// Creates a reader of an index of a metric and so many dimensions, as some segments refer to it.
+    pub fn reader(
+        &self,
+        index: &Arc<VectorIndex>,
+        segments: &[Arc<Segment>],
+        (metric, dims): (DistanceMetric, usize),
+    ) -> VectorIndexReader {
+        let members = members_of(segments, index);
+        let numberings = members
+            .iter()
+            .map(|member| (&member.indexed.numbering, member.n_rows));
+        let digest = xxh3_128(format!("{:?}", Vec::from_iter(numberings)).as_bytes());
+        VectorIndexReader(Arc::new(Inner {
+            storage: self.clone(),
+            index: Arc::clone(index),
+            metric,
+            dims,
+            members,
+            addresses_key: format!("{}#{digest:032x}", index.key()).into(),
+            shortcuts: Shortcuts::default(),
+            opening: Mutex::default(),
+            load_trigger: Arc::default(),
+        }))
     }
 
     /// Reads the rows that an index covers in a segment of `n_rows` rows.
@@ -140,7 +154,7 @@ impl IndexStorage {
     }
 
     /// Reads a whole file, from the disk cache if it is there, and verifies it against its reference.
-    async fn read_file(&self, file: &ObjectRef) -> Result<Bytes> {
+    pub(crate) async fn read_file(&self, file: &ObjectRef) -> Result<Bytes> {
         let name = self.cache.name_of(file.hash);
         if let Some(bytes) = self.cache.source(name, 0).await {
             return Ok(bytes);
@@ -153,8 +167,8 @@ impl IndexStorage {
     }
 }
 
-fn members_of(state: &State, index: &VectorIndex) -> Vec<IndexedSegment> {
-    let segments = state.segments.iter().enumerate();
+fn members_of(segments: &[Arc<Segment>], index: &VectorIndex) -> Vec<IndexedSegment> {
+    let segments = segments.iter().enumerate();
     let members = segments.filter_map(|(position, segment)| {
         let mut indexes = segment.vector_indexes.iter();
         let indexed = indexes.find(|indexed| indexed.index.key() == index.key())?;
@@ -175,7 +189,20 @@ impl VectorIndexReader {
 
     /// The size of all leaves.
     pub fn leaf_bytes(&self) -> u64 {
-        self.0.index.leaves.iter().map(|file| file.bytes).sum()
+        self.0.index.leaf_bytes()
+    }
+
+    /// The key and the size of each part of its leaves that one shard holds: a file of a tree, or else all.
+    pub fn shard_items(&self) -> Vec<(u64, u64)> {
+        let index = self.index();
+        match index.tree {
+            Some(_) => index
+                .leaves
+                .iter()
+                .map(|file| (file.hash as u64, file.bytes))
+                .collect(),
+            None => vec![(index.directory.hash as u64, index.leaf_bytes())],
+        }
     }
 
     /// The covered segments, in the order of the state.
@@ -250,6 +277,84 @@ impl VectorIndexReader {
         })
     }
 
+    /// Like [`Self::open`], without the addresses of its rows.
+    pub async fn open_leaves(&self) -> Result<Option<Arc<Leaves>>> {
+        Ok(self.open_directory().await?.0.clone())
+    }
+
+    /// Like [`Self::open_leaves`], and loads every page of a tree.
+    pub async fn open_all_pages(&self) -> Result<Option<Arc<Leaves>>> {
+        let leaves = self.open_leaves().await?;
+        if let Some((leaves, tree)) = leaves
+            .as_ref()
+            .and_then(|leaves| Some((leaves, leaves.tree()?)))
+        {
+            self.load_pages(leaves, (0..tree.groups()).collect())
+                .await?;
+        }
+        Ok(leaves)
+    }
+
+    /// Loads the pages of some groups into its `leaves`, if it is a tree. Errors: as `open`. Cancel safe.
+    pub async fn load_pages(&self, leaves: &Arc<Leaves>, groups: Vec<u32>) -> Result<()> {
+        let charged_bytes = self.charged_bytes(leaves);
+        leaves.load_pages(groups).await?;
+        if self.charged_bytes(leaves) > charged_bytes {
+            self.cache_directory(Some(Arc::clone(leaves)));
+        }
+        Ok(())
+    }
+
+    /// The memory that a directory counts for. That of a tree grows with its pages, in a few steps.
+    fn charged_bytes(&self, leaves: &Leaves) -> u64 {
+        let directory_bytes = self.index().directory.bytes;
+        leaves.tree().map_or(directory_bytes, |tree| {
+            let all_bytes = directory_bytes + tree.partition_bytes().iter().sum::<u64>();
+            tree.memory_bytes().next_power_of_two().min(all_bytes)
+        })
+    }
+
+    fn cache_directory(&self, leaves: Option<Arc<Leaves>>) -> Arc<CachedDirectory> {
+        let n_bytes = leaves
+            .as_ref()
+            .map_or(self.index().directory.bytes, |leaves| {
+                self.charged_bytes(leaves)
+            });
+        let directory = Arc::new(CachedDirectory(leaves));
+        self.0.storage.cache.keep_decoded(
+            &self.index().key().into(),
+            Arc::clone(&directory),
+            n_bytes,
+        );
+        directory
+    }
+
+    /// Reads ascending leaves that another server has located. Errors: also `InvalidRequest` if they are not in its files. Cancel safe.
+    pub async fn read_located(&self, leaves: &[LeafLocation]) -> Result<Vec<Bytes>> {
+        let is_in_file = |leaf: &LeafLocation| {
+            let file = self.index().leaves.get(leaf.file);
+            !leaf.range.is_empty() && file.is_some_and(|file| leaf.range.end <= file.bytes)
+        };
+        let are_valid = leaves.iter().all(is_in_file)
+            && leaves.is_sorted_by(|a, b| (a.file, a.range.end) <= (b.file, b.range.start))
+            && leaves
+                .iter()
+                .map(|leaf| leaf.range.end - leaf.range.start)
+                .sum::<u64>()
+                <= LOCATED_BYTES_MAX;
+        if !are_valid {
+            return Err(Error::invalid(
+                "expected a few ascending leaves of the index, found others",
+            ));
+        }
+        self.leaf_files().read(leaves, Admission::Keep).await
+    }
+
+    fn leaf_files(&self) -> LeafFiles {
+        let storage = &self.0.storage;
+        LeafFiles::new(&storage.cache, storage.bucket.kind(), self.index())
+    }
+
     /// Records that a search read `n_bytes` of leaves one by one. Returns their load once all of them would have cost no more.
     pub fn record_leaf_reads(&self, n_bytes: u64) -> Option<DueLoad> {
         self.0.load_trigger.add(n_bytes, self.leaf_bytes())
@@ -269,6 +374,8 @@ impl VectorIndexReader {
         let IndexStorage { cache, compute, .. } = &self.0.storage;
         let n_bytes = leaves.directory().leaf_bytes();
         if n_bytes <= cache.codes_room_bytes() && self.resident_leaves().is_none() {
+            let all_groups = leaves.tree().into_iter().flat_map(|tree| 0..tree.groups());
+            self.load_pages(&leaves, all_groups.collect()).await?;
             let resident = Arc::new(leaves.read_all(compute).await?);
             cache.keep_codes(&self.leaves_key(), resident, n_bytes);
         }
@@ -303,29 +410,14 @@ impl VectorIndexReader {
         let bytes = storage.read_file(&index.directory).await?;
         let reader = self.clone();
         let decode = move || {
-            let Inner {
-                index,
-                metric,
-                dims,
-                ..
-            } = &*reader.0;
-            LeafDirectory::decode(index, *metric, *dims, &bytes)
+            Leaves::decode(
+                reader.leaf_files(),
+                reader.index(),
+                (reader.0.metric, reader.0.dims),
+                &bytes,
+            )
         };
-        let directory = storage.compute.run(decode).await??;
-        let leaves = directory.map(|directory| {
-            Arc::new(Leaves::new(
-                &storage.cache,
-                storage.bucket.kind(),
-                index,
-                directory,
-            ))
-        });
-        let cached_directory = Arc::new(CachedDirectory(leaves));
-        let key = index.key().into();
-        storage
-            .cache
-            .keep_decoded(&key, Arc::clone(&cached_directory), index.directory.bytes);
-        Ok(cached_directory)
+        Ok(self.cache_directory(storage.compute.run(decode).await??.map(Arc::new)))
     }
 
     async fn open_addresses(&self) -> Result<Arc<Addresses>> {

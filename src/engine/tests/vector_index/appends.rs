@@ -38,7 +38,8 @@ async fn append_reads_no_vector_of_the_indexed_rows() {
 async fn every_row_is_found_through_appends_deletes_and_merges_until_the_index_is_trained_again() {
     for build_bytes in [512 << 20, 128 << 10] {
         let (bucket, mut options) = (memory(), manual());
-        options.vector_index.build_bytes = build_bytes;
+        // At this level, little memory makes no tree.
+        (options.format_level, options.vector_index.build_bytes) = (10, build_bytes);
         let engine = server(&bucket, 1, options);
         load(&engine, 900).await;
         build(&engine).await;

@@ -97,11 +97,12 @@ async fn vector_index_survives_compactions_until_enough_new_rows_replace_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn vector_index_build_with_little_memory_splits_into_several_indexes_or_leaf_files() {
+async fn vector_index_build_below_level_11_with_little_memory_splits_into_several_indexes_or_leaf_files()
+ {
     let options = || {
         let mut options = manual();
         // Enough for an index of 448 rows, but a segment is never split.
-        options.vector_index.build_bytes = 21 << 10;
+        (options.format_level, options.vector_index.build_bytes) = (10, 21 << 10);
         options
     };
     for is_merged in [false, true] {

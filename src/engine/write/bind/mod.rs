@@ -11,6 +11,7 @@ mod nested;
 mod normalize;
 mod rows;
 mod schema;
+mod tenant;
 mod texts;
 mod validator;
 mod vectors;

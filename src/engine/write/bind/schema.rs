@@ -1,7 +1,7 @@
 //! A request's schema declarations: attributes, their options, the id kind and the metric.
 
 use super::vectors::NewVectors;
-use super::{embedding, nested};
+use super::{embedding, nested, tenant};
 use crate::error::{Error, Result};
 use crate::filter::BoundFilter;
 use crate::rows::cast::{Cast, widened};
@@ -118,6 +118,7 @@ pub(super) fn declare(
     {
         declare_attribute(&mut new_schema, name, attribute)?;
     }
+    tenant::check(&new_schema)?;
     embedding::declare(current_schema, &mut new_schema, spec)?;
     Ok(new_schema)
 }
@@ -177,6 +178,7 @@ fn declare_attribute(
         )));
     }
     check_text_options(name, spec)?;
+    tenant::check_type(name, spec)?;
     if spec.kind == AttributeType::Sparse && !spec.sparse_knn && new_schema.get(name).is_none() {
         return Err(Error::invalid(format!(
             "attribute `{name}`: type {} needs `sparse_knn`: {{\"distance_metric\": \"dot_product\"}}",
@@ -197,11 +199,12 @@ fn declare_attribute(
         let is_embedded = matches!(spec.embed, Some(EmbedChange::Declare(_)));
         // Attributes for full-text, pattern or vector search are rarely filtered on too, and the extra index is costly.
         let is_searched = regex || glob || fuzzy || full_text.is_some() || is_embedded;
-        let filterable = spec.filterable.unwrap_or(!is_searched);
+        let tenant = spec.tenant == Some(true);
+        let filterable = spec.filterable.unwrap_or(tenant || !is_searched);
         new_schema.add(name, spec.kind, filterable)?;
         if let Some(added) = new_schema.attributes.get_mut(name) {
             (added.regex, added.glob, added.fuzzy) = (regex, glob, fuzzy);
-            added.full_text = full_text;
+            (added.full_text, added.tenant) = (full_text, tenant);
         }
         return Ok(());
     };
@@ -221,7 +224,10 @@ fn declare_attribute(
         )));
     }
     if existing.kind.may_filter() {
-        existing.filterable = spec.filterable.unwrap_or(existing.filterable);
+        existing.tenant = spec.tenant.unwrap_or(existing.tenant);
+        existing.filterable = spec
+            .filterable
+            .unwrap_or(existing.filterable || existing.tenant);
         existing.regex = spec.regex.unwrap_or(existing.regex);
         existing.glob = spec.glob.unwrap_or(existing.glob);
         existing.fuzzy = spec.fuzzy.unwrap_or(existing.fuzzy);

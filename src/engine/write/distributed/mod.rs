@@ -18,7 +18,7 @@ use super::embed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::{deletions, path};
 use crate::lsm::entry::{ClaimKind, Id16, WriteEntry};
-use crate::lsm::{Entry, LoadJob, State, load};
+use crate::lsm::{Entry, LoadJob, State, load, vector_index};
 use crate::maintain;
 use crate::namespace::{Namespace, NodeState};
 use crate::store::create_once;
@@ -27,7 +27,7 @@ use crate::types::{AttributeType, NamespaceName, NamespaceSchema};
 
 pub(crate) use self::commit::commit_load;
 pub use self::segments::SegmentWriter;
-pub(crate) use self::segments::index_segments;
+pub(crate) use self::segments::{advance_indexes, index_segments, run_index_task};
 
 /// Checks that a namespace with this schema can take a distributed load of documents like those of `sample`, and binds them.
 ///
@@ -125,7 +125,7 @@ pub(crate) async fn begin(namespace: &Arc<Namespace>) -> Result<LoadJob> {
             .vectors()
             .into_iter()
             .filter_map(|(_, attribute)| match attribute.kind {
-                AttributeType::Vector { dims, .. } => Some(sizes?(dims as usize).max_rows),
+                AttributeType::Vector { dims, .. } => Some(sizes?(dims as usize).whole_rows()),
                 _ => None,
             });
     Ok(LoadJob {
@@ -135,6 +135,7 @@ pub(crate) async fn begin(namespace: &Arc<Namespace>) -> Result<LoadJob> {
         segment_bytes: policy.target_bytes,
         segment_rows: policy.target_rows,
         index_rows: index_rows.min().unwrap_or(0),
+        builds_trees: shared.options.format_level >= vector_index::TREE_LEVEL,
         sample: None,
         schema,
     })

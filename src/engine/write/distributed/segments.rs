@@ -6,6 +6,7 @@ use super::check_running;
 use crate::boxed;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::{SegmentDraft, SharedClusters};
+use crate::lsm::tree_build::{LoadIndexing, TaskOutput, TreeTask};
 use crate::lsm::{LoadJob, Segment};
 use crate::maintain;
 use crate::namespace::{GrowthPermit, Namespace};
@@ -169,15 +170,34 @@ fn undeclared_error(declared: &NamespaceSchema, needed: &NamespaceSchema) -> Err
 pub(crate) async fn index_segments(
     namespace: &Arc<Namespace>,
     job: &LoadJob,
-    segments: Vec<Segment>,
+    mut segments: Vec<Segment>,
 ) -> Result<Vec<Segment>> {
     check_running(namespace, &namespace.live_view().await?.state, job)?;
     let n_rows: u64 = segments.iter().map(|segment| segment.rows).sum();
-    let mut segments: Vec<Arc<Segment>> = segments.into_iter().map(Arc::new).collect();
     if n_rows >= namespace.shared.options.vector_index.min_rows.max(1) {
         for (_, attribute) in job.schema.vectors() {
             maintain::index_unpublished(namespace, job, attribute.id, &mut segments).await?;
         }
     }
-    Ok(segments.into_iter().map(Arc::unwrap_or_clone).collect())
+    Ok(segments)
+}
+
+/// Takes one step towards the indexes of all segments of a load. Errors: as `index_segments`.
+pub(crate) async fn advance_indexes(
+    namespace: &Arc<Namespace>,
+    job: &LoadJob,
+    indexing: LoadIndexing,
+) -> Result<LoadIndexing> {
+    check_running(namespace, &namespace.live_view().await?.state, job)?;
+    maintain::advance_unpublished(namespace, job, indexing).await
+}
+
+/// Runs a task of such a step. Errors: as `index_segments`.
+pub(crate) async fn run_index_task(
+    namespace: &Arc<Namespace>,
+    job: &LoadJob,
+    task: &TreeTask,
+) -> Result<TaskOutput> {
+    check_running(namespace, &namespace.live_view().await?.state, job)?;
+    maintain::run_task(namespace, task).await
 }

@@ -3,7 +3,7 @@
 import contextlib
 import itertools
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Unpack
 
@@ -118,16 +118,36 @@ def build_index(job: Job, segments: list[Segment]) -> Any:
         return json.loads(database._native.index_load(job.namespace, json.dumps(job.terms), json.dumps(segments)))
 
 
-def build_indexes(
-    job: Job, segments: list[Segment], concurrency: int | None, remote_args: Mapping[str, Any]
-) -> list[Segment]:
-    task, results = ray.remote(build_index).options(**remote_args), list[Any]()
-    for group in index_groups(segments, job.terms["index_rows"]):
-        if concurrency is not None and len(results) >= concurrency:
-            # Raises the error of a task before more are started.
-            ray.get(ray.wait(results, num_returns=len(results) - concurrency + 1)[0])
-        results.append(task.remote(job, group))
-    return [segment for group in ray.get(results) for segment in group]
+def run_index_task(job: Job, task: Any) -> Any:
+    with job.open() as database:
+        return json.loads(database._native.run_load_index_task(job.namespace, json.dumps(job.terms), json.dumps(task)))
+
+
+@dataclass(frozen=True)
+class Workers:
+    concurrency: int | None
+    remote_args: Mapping[str, Any]
+
+    def map(self, work: Callable[[Job, Any], Any], job: Job, items: Iterable[Any]) -> list[Any]:
+        task, results = ray.remote(work).options(**self.remote_args), list[Any]()
+        for item in items:
+            if self.concurrency is not None and len(results) >= self.concurrency:
+                # Raises the error of a task before more are started.
+                ray.get(ray.wait(results, num_returns=len(results) - self.concurrency + 1)[0])
+            results.append(task.remote(job, item))
+        return ray.get(results)
+
+
+def build_indexes(job: Job, database: Database, segments: list[Segment], workers: Workers) -> list[Segment]:
+    groups = index_groups(segments, job.terms["index_rows"])
+    if sum(segment["rows"] for segment in segments) <= job.terms["index_rows"] or not job.terms["builds_trees"]:
+        return [segment for group in workers.map(build_index, job, groups) for segment in group]
+    step: dict[str, Any] = {"segments": segments}
+    while True:
+        step = json.loads(database._native.advance_load_index(job.namespace, json.dumps(job.terms), json.dumps(step)))
+        if not step["tasks"]:
+            return list(step["segments"])
+        step["outputs"] = workers.map(run_index_task, job, step.pop("tasks"))
 
 
 def write(
@@ -167,7 +187,7 @@ def write(
             dataset.write_datasink(sink, concurrency=concurrency, ray_remote_args=dict(remote_args))
             segments = sink.segments
             if terms["index_rows"]:
-                segments = build_indexes(job, segments, concurrency, remote_args)
+                segments = build_indexes(job, database, segments, Workers(concurrency, remote_args))
             return WriteResponse(json.loads(native.commit_load(namespace, json.dumps(terms), json.dumps(segments))))
         except BaseException:
             # Otherwise the claim lapses after `gc.claim_grace`.

@@ -220,6 +220,7 @@ class AttributeSchema(Record):
     filterable: bool | None
     full_text_search: Record | bool | None
     fuzzy: bool | None
+    tenant: bool | None
     glob: bool | None
     regex: bool | None
     sparse_knn: Record | None

@@ -87,6 +87,8 @@ pub struct AttributeSchema {
     pub no_full_text_search: bool,
     #[prost(bool, tag = "8")]
     pub drop: bool,
+    #[prost(bool, optional, tag = "9")]
+    pub tenant: ::core::option::Option<bool>,
 }
 #[derive(serde::Serialize)]
 #[derive(serde::Deserialize)]

@@ -236,6 +236,7 @@ fn attribute_json(attribute: proto::AttributeSchema) -> Result<Json> {
         ("regex", attribute.regex.into()),
         ("glob", attribute.glob.into()),
         ("fuzzy", attribute.fuzzy.into()),
+        ("tenant", attribute.tenant.into()),
         ("drop", unless_default(attribute.drop)),
         (
             "sparse_knn",

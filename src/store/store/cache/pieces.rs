@@ -68,6 +68,24 @@ impl BlockCache {
         Ok(pieces.into_iter().flatten().collect())
     }
 
+    /// Fetches ascending ranges without verifying or caching them: for checksums, whose damage shows when they are compared.
+    ///
+    /// Errors: `Unavailable`, as [`BlockCache::read`]. Cancel safe.
+    pub async fn read_unverified(
+        &self,
+        file: &CachedFile,
+        ranges: &[Range<u64>],
+        gap_bytes: u64,
+    ) -> Result<Vec<Bytes>> {
+        let limits = RequestLimits {
+            gap_bytes,
+            ..RequestLimits::CACHE
+        };
+        Ok(fetch::scattered_ranges(&self.0, file, ranges, limits)
+            .await?
+            .pieces)
+    }
+
     /// Reads a piece that failed its checksum again, since corruption may happen in transit.
     #[boxed]
     async fn refetch(&self, file: &CachedFile, piece: &SummedPiece) -> Result<Bytes> {

@@ -23,6 +23,15 @@ const SPILL_BITS: usize = LEAF_BITS + u16::BITS as usize;
 /// The cost of a spill that is not offered.
 const UNUSED: u16 = u16::MAX;
 
+/// The ranking that finds the candidates of a row among `n_groups`.
+pub(super) fn candidate_stage(n_groups: usize) -> Stage {
+    Stage {
+        n_groups: GROUPS_PER_ROOT * n_groups.isqrt(),
+        n_scored: SCORED_LEAVES,
+        n_ranked: CANDIDATE_LEAVES,
+    }
+}
+
 /// A further leaf for a row.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Spill {
@@ -43,7 +52,7 @@ impl Spill {
 }
 
 /// The leaves that suit a row: the primary one, then each spill. They are packed, since their size limits the rows of an index.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Assignment(u128);
 
 impl Assignment {
@@ -58,20 +67,34 @@ impl Assignment {
         placed: &[f32],
         probes: &mut Vec<Probe>,
     ) -> (Self, f32) {
-        let stage = Stage {
-            n_groups: GROUPS_PER_ROOT * clustering.groups().isqrt(),
-            n_scored: SCORED_LEAVES,
-            n_ranked: CANDIDATE_LEAVES,
+        clustering.rank(placed, candidate_stage(clustering.groups()), probes);
+        let centroid = |position: usize| {
+            let leaf = probes[position].leaf;
+            (clustering.point(leaf), clustering.bias(leaf))
         };
-        clustering.rank(placed, stage, probes);
-        let nearest = probes[0];
-        let (mut assignment, mut previous) = (Self::without_spills(nearest.leaf), nearest);
-        let with_loss = |probe: &Probe| (clustering.biased_distance(*probe), *probe);
-        let mut candidates: Vec<(f32, Probe)> = probes[1..].iter().map(with_loss).collect();
-        let primary_loss = clustering.biased_distance(nearest).max(f32::MIN_POSITIVE);
-        for position in 0..MAX_SPILLS {
-            for (loss, probe) in &mut candidates {
-                *loss += PROJECTION_WEIGHT * squared_projection(clustering, *probe, previous);
+        (Self::among(probes, centroid), probes[0].centroid_distance)
+    }
+
+    /// Assigns a row to some of its nearest leaves. `centroid` gives the point and the bias of the one at a position.
+    pub(super) fn among<'a>(
+        probes: &[Probe],
+        centroid: impl Fn(usize) -> (&'a [f32], f32),
+    ) -> Self {
+        let (mut assignment, mut previous) = (Self::without_spills(probes[0].leaf), 0);
+        let with_loss = |position: usize| {
+            (
+                probes[position].centroid_distance + centroid(position).1,
+                position,
+            )
+        };
+        let mut candidates: Vec<(f32, usize)> = (1..probes.len()).map(with_loss).collect();
+        let primary_loss = with_loss(0).0.max(f32::MIN_POSITIVE);
+        for number in 0..MAX_SPILLS {
+            for (loss, position) in &mut candidates {
+                let centroids_distance =
+                    distance_squared(centroid(*position).0, centroid(previous).0);
+                *loss += PROJECTION_WEIGHT
+                    * squared_projection(centroids_distance, probes[*position], probes[previous]);
             }
             let Some(best_position) =
                 (0..candidates.len()).min_by(|a, b| candidates[*a].0.total_cmp(&candidates[*b].0))
@@ -82,9 +105,17 @@ impl Assignment {
             (loss, previous) = candidates.swap_remove(best_position);
             // A spill pays if it is nearly as good as the primary leaf, and the more the worse that is.
             let cost = loss / primary_loss / primary_loss.sqrt();
-            assignment.set_spill(position, Spill::new(previous.leaf, cost));
+            assignment.set_spill(number, Spill::new(probes[previous].leaf, cost));
         }
-        (assignment, nearest.centroid_distance)
+        assignment
+    }
+
+    pub(super) fn to_bytes(self) -> [u8; 16] {
+        self.0.to_le_bytes()
+    }
+
+    pub(super) fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(u128::from_le_bytes(bytes))
     }
 
     fn set_spill(&mut self, position: usize, spill: Spill) {
@@ -115,9 +146,7 @@ fn lowest_leaf(bits: u128) -> u32 {
 }
 
 /// The squared length of a row's residual in one leaf, projected on its residual in another.
-fn squared_projection(clustering: &Clustering, residual: Probe, onto: Probe) -> f32 {
-    let centroids_distance =
-        distance_squared(clustering.point(residual.leaf), clustering.point(onto.leaf));
+fn squared_projection(centroids_distance: f32, residual: Probe, onto: Probe) -> f32 {
     let product = 0.5 * (residual.centroid_distance + onto.centroid_distance - centroids_distance);
     // Rounding can make the quotient huge for a row at a centroid.
     (product * (product / onto.centroid_distance.max(f32::MIN_POSITIVE)))

@@ -1,11 +1,40 @@
 //! Calibration: the stop rule is replayed for each pilot, from the ranks of the leaves that hold its neighbours.
 
+use crate::ivf::DEFAULT_MISS_RATE;
 use crate::leaves::stop::{self, CALIBRATED_K, CALIBRATED_MISS_RATES, Patience};
 
+/// The numbers of spills per row that are tried.
+pub(super) const SPILLS_PER_ROW: [usize; 3] = [0, 1, 2];
+/// The cost of ranking a leaf, and of a search that probes none, in blocks scanned.
+const LEAF_COST: f32 = 0.5;
+const SEARCH_COST: f32 = 30.0;
+/// More spills are worth their bytes if a search then costs at most this share.
+const MAX_COST_SHARE: f32 = 0.9;
 /// The least patience. It keeps a search from stopping before it has seen any but the nearest few leaves.
 const MIN_PATIENCE: f32 = 2.0;
 /// The ratio between the patiences that are tried.
 const PATIENCE_STEP: f32 = 1.05;
+
+/// Picks the choice of spills that makes searches cheapest, with its patience. Choices come the fewest first, each with its replays and
+/// the mean number of blocks of a leaf.
+pub(super) fn cheapest<T>(choices: impl Iterator<Item = (Replays, f32, T)>) -> (T, Patience) {
+    let priced = choices.map(|(replays, blocks_per_leaf, choice)| {
+        let patience = replays.patience();
+        let probes = replays.mean_probes(patience.for_miss_rate(DEFAULT_MISS_RATE));
+        (
+            SEARCH_COST + probes * (LEAF_COST + blocks_per_leaf),
+            (choice, patience),
+        )
+    });
+    let cheaper = |best: (f32, _), next: (f32, _)| {
+        if next.0 <= MAX_COST_SHARE * best.0 {
+            next
+        } else {
+            best
+        }
+    };
+    priced.reduce(cheaper).expect("a choice").1
+}
 
 /// The state of a pilot's search after a round.
 #[derive(Debug, Clone, Copy)]
@@ -66,7 +95,7 @@ impl Replays {
     }
 
     /// Finds the least patience for each calibrated miss rate.
-    pub(super) fn patience(&self) -> Patience {
+    fn patience(&self) -> Patience {
         let mut patience = MIN_PATIENCE;
         Patience(std::array::from_fn::<_, CALIBRATED_MISS_RATES, _>(
             |halving| {
@@ -85,7 +114,7 @@ impl Replays {
     }
 
     /// The mean number of leaves that pilots probe.
-    pub(super) fn mean_probes(&self, patience: f32) -> f32 {
+    fn mean_probes(&self, patience: f32) -> f32 {
         let probes: usize = self.last_rounds(patience).map(|round| round.n_probed).sum();
         probes as f32 / self.searches.len() as f32
     }

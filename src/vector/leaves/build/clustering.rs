@@ -3,22 +3,24 @@
 use std::sync::Arc;
 
 use super::bias;
-use super::order::order;
 use crate::clustering::kmeans::{self, Lloyd, chosen_rows};
 use crate::clustering::rng::SplitMix64;
 use crate::kernel::distance_squared;
 use crate::leaves::centroids::Centroids;
 use crate::leaves::directory::Directory;
+use crate::leaves::order::order;
 use crate::leaves::ranking::{Probe, Ranking, Stage};
 use crate::rabitq::{CodeQuery, RowCodeBits};
 
 /// Sampled rows that train each parent.
 const ROWS_PER_PARENT: usize = 256;
+/// Parents that are scored to find the nearest.
+const SCORED_PARENTS: usize = 12;
 /// K-means iterations among the children of a parent.
 const CHILD_ITERATIONS: usize = 4;
 /// The bias of a leaf for its rows, in mean squared distances of its rows. A wide leaf has its centroid near the middle of the
 /// data, and without a bias would attract ever more rows.
-const SPREAD_BIAS: f32 = 0.3;
+pub(super) const SPREAD_BIAS: f32 = 0.3;
 /// The squared error of 4-bit centroids, relative to the spread of the leaves, above which they get 8 bits.
 const MAX_ERROR_SHARE: f64 = 0.05;
 
@@ -101,12 +103,35 @@ impl Clustering {
         Self::new(means, dims, fixed)
     }
 
+    /// Trains up to `count` centroids on a sample, `[n, dims]`, by exhaustive comparison. Returns the rows of each too.
+    pub(super) fn parents(
+        sample: &[f32],
+        dims: usize,
+        count: usize,
+        seed: u64,
+    ) -> (Self, Vec<usize>) {
+        let mut means = Means::default();
+        train_children(sample, dims, count, seed, &mut means);
+        let parents = Self::new(means, dims, None);
+        let (mut sizes, mut probes) = (vec![0; parents.len()], Vec::new());
+        let stage = Stage {
+            n_groups: parents.groups(),
+            n_scored: SCORED_PARENTS,
+            n_ranked: 1,
+        };
+        for row in sample.chunks_exact(dims) {
+            parents.rank(row, stage, &mut probes);
+            sizes[probes[0].leaf as usize] += 1;
+        }
+        (parents, sizes)
+    }
+
     /// Orders and quantizes centroids.
-    fn new(unordered: Means, dims: usize, fixed: Option<FixedCentroids>) -> Self {
+    pub(super) fn new(unordered: Means, dims: usize, fixed: Option<FixedCentroids>) -> Self {
         let Means { vectors, spreads } = unordered;
         let none = Centroids::empty(dims, RowCodeBits::Four);
         let base = fixed.as_ref().map_or(&none, |fixed| &fixed.centroids);
-        let order = order(&vectors, dims);
+        let order = order(&vectors, dims, 0);
         let means = chosen_rows(&vectors, dims, &order)
             .collect::<Vec<_>>()
             .concat();
@@ -161,9 +186,13 @@ impl Clustering {
         &self.points[leaf as usize * self.dims..][..self.dims]
     }
 
-    /// The key that a probe was ranked by.
-    pub(super) fn biased_distance(&self, probe: Probe) -> f32 {
-        probe.centroid_distance + self.centroids.biases[probe.leaf as usize]
+    pub(super) fn bias(&self, leaf: u32) -> f32 {
+        self.centroids.biases[leaf as usize]
+    }
+
+    /// The mean squared distance of a leaf's rows.
+    pub(super) fn spread(&self, leaf: u32) -> f32 {
+        self.bias(leaf) / SPREAD_BIAS
     }
 
     /// Overwrites `probes` with the nearest leaves of a placed row, found as a search finds them.
@@ -180,7 +209,13 @@ impl Clustering {
 }
 
 /// Trains up to `count` centroids on the rows of a parent.
-fn train_children(rows: &[f32], dims: usize, count: usize, seed: u64, means: &mut Means) {
+pub(super) fn train_children(
+    rows: &[f32],
+    dims: usize,
+    count: usize,
+    seed: u64,
+    means: &mut Means,
+) {
     let mut children = Lloyd::start(rows, dims, count, seed);
     for _ in 0..CHILD_ITERATIONS {
         children.assign();
@@ -197,11 +232,17 @@ fn train_children(rows: &[f32], dims: usize, count: usize, seed: u64, means: &mu
 
 /// The means of clusters.
 #[derive(Debug, Default)]
-struct Means {
+pub(super) struct Means {
     /// `[n, dims]`
     vectors: Vec<f32>,
     /// The mean squared distance of the rows of each.
     spreads: Vec<f32>,
+}
+
+impl Means {
+    pub(super) fn is_empty(&self) -> bool {
+        self.spreads.is_empty()
+    }
 }
 
 /// The squared distances of a leaf's rows from its centroid.
@@ -249,7 +290,13 @@ impl Sums {
     }
 
     /// Appends the mean of each of the `centroids` from `first` on that has `min_rows`, which is at least 1.
-    fn append_means(self, centroids: &[f32], first: usize, min_rows: u32, means: &mut Means) {
+    pub(super) fn append_means(
+        self,
+        centroids: &[f32],
+        first: usize,
+        min_rows: u32,
+        means: &mut Means,
+    ) {
         means
             .vectors
             .reserve(self.vectors.len() - first * self.dims);

@@ -1,7 +1,7 @@
 //! The construction of a leaf index from a stream of rows, in bounded memory.
 //!
 //! Owns: training, the assignment of rows to leaves, calibration and encoding. Must not know: how a search scans. Read first:
-//! [`Builder`], then the files of its passes: `model.rs`, `plan.rs` and `encode.rs`.
+//! [`Builder`], then the files of its passes: `model.rs`, `plan.rs` and `encode.rs`. A tree is built by `tree/`.
 
 mod assign;
 mod bias;
@@ -10,10 +10,10 @@ mod clustering;
 mod encode;
 mod model;
 mod options;
-mod order;
 mod pilots;
 mod plan;
 mod spills;
+mod tree;
 
 use std::sync::Arc;
 
@@ -25,6 +25,7 @@ use super::directory::Directory;
 use crate::ivf::build::RangeExecutor;
 
 pub use self::options::BuildOptions;
+pub use self::tree::{Assigner, Calibration, Entries, Parents, Round, Trainer, TreePlan};
 
 /// Passes that move the centroids to the means of all rows. The first halves the probes of a search, the second saves another
 /// fifth.

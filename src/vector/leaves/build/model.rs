@@ -24,7 +24,29 @@ const GROUPS_PER_ROOT: usize = 2;
 const SCORED_LEAVES: usize = 12;
 /// A centroid that is added to an index must win this share of the rows that it was trained for. Where the index has
 /// similar rows, its own centroids win most of them.
-const MIN_WON_SHARE: f32 = 0.25;
+pub(super) const MIN_WON_SHARE: f32 = 0.25;
+
+/// The ranking that finds the nearest centroid of a row among `n_groups`.
+pub(super) fn nearest_stage(n_groups: usize) -> Stage {
+    Stage {
+        n_groups: GROUPS_PER_ROOT * n_groups.isqrt(),
+        n_scored: SCORED_LEAVES,
+        n_ranked: 1,
+    }
+}
+
+/// Places `vectors`, `[n, dims]`, into `[n, padded_dims]`.
+pub(super) fn place(space: &Space, vectors: &[f32]) -> Vec<f32> {
+    let (dims, padded_dims) = (space.dims(), space.padded_dims());
+    let mut placed = vec![0.0; vectors.len() / dims * padded_dims];
+    for (vector, placed) in vectors
+        .chunks_exact(dims)
+        .zip(placed.chunks_exact_mut(padded_dims))
+    {
+        space.place(vector, placed);
+    }
+    placed
+}
 
 /// All that is learned from the rows before they are assigned.
 #[derive(Debug)]
@@ -58,19 +80,6 @@ impl Model {
             && (self.pilots.binary_search_by_key(&ordinal, |pilot| pilot.0)).is_err()
     }
 
-    /// Places `vectors`, `[n, dims]`, into `[n, padded_dims]`.
-    pub(super) fn place(&self, vectors: &[f32]) -> Vec<f32> {
-        let (dims, padded_dims) = (self.space.dims(), self.space.padded_dims());
-        let mut placed = vec![0.0; vectors.len() / dims * padded_dims];
-        for (vector, placed) in vectors
-            .chunks_exact(dims)
-            .zip(placed.chunks_exact_mut(padded_dims))
-        {
-            self.space.place(vector, placed);
-        }
-        placed
-    }
-
     /// Adds each of `vectors`, `[n, dims]`, to the sums of its nearest centroid. They begin at the ordinal `first_ordinal`.
     pub(super) fn accumulate(
         &self,
@@ -79,15 +88,14 @@ impl Model {
         sums: &mut Sums,
         executor: &impl RangeExecutor,
     ) {
-        let stage = Stage {
-            n_groups: GROUPS_PER_ROOT * self.clustering.groups().isqrt(),
-            n_scored: SCORED_LEAVES,
-            n_ranked: 1,
-        };
+        let stage = nearest_stage(self.clustering.groups());
         let (dims, padded_dims) = (self.space.dims(), self.space.padded_dims());
         let task_outputs = executor.run(vectors.len() / dims, |task_rows| {
             let (placed, mut probes) = (
-                self.place(&vectors[task_rows.start * dims..task_rows.end * dims]),
+                place(
+                    &self.space,
+                    &vectors[task_rows.start * dims..task_rows.end * dims],
+                ),
                 Vec::new(),
             );
             let rows = placed

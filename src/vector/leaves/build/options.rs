@@ -4,6 +4,7 @@ use super::assign::LEAF_BITS;
 use crate::kernel::codes::DIMS_STEP;
 use crate::leaves::block::block_bytes;
 use crate::leaves::directory::Directory;
+use crate::leaves::tree::Tree;
 use crate::rabitq::BLOCK_ROWS;
 use crate::types::DistanceMetric;
 
@@ -15,11 +16,11 @@ const MAX_LEAVES_PER_ROOT: usize = 24;
 /// Maximum number of leaves to train. Training may add a few, which an assignment must still be able to name.
 const MAX_LEAVES: usize = 1 << (LEAF_BITS - 1);
 /// Rows per leaf that suffice for a good mean.
-const MIN_REFINING_ROWS: usize = 40;
+pub(super) const MIN_REFINING_ROWS: usize = 40;
 /// Sampled rows per leaf.
-const SAMPLE_ROWS_PER_LEAF: usize = 16;
+pub(super) const SAMPLE_ROWS_PER_LEAF: usize = 16;
 /// Minimum sample size, which the mean and the pilots need.
-const MIN_SAMPLE_ROWS: usize = 4_096;
+pub(super) const MIN_SAMPLE_ROWS: usize = 4_096;
 /// Copies of the centroids, as `f32`, that a build holds at once.
 const CENTROID_COPIES: usize = 4;
 /// Bytes that a build holds for each row: its number, its assignment, and its share of the spills that are listed by leaf.
@@ -59,6 +60,14 @@ impl BuildOptions {
         Self::max_rows(memory_bytes).min(u32::try_from(rows).unwrap_or(u32::MAX))
     }
 
+    /// The most rows of `dims` components that a partition should have: beyond them, `memory_bytes` has room for less than half of
+    /// their centroids.
+    pub fn max_partition_rows(memory_bytes: usize, dims: usize) -> u32 {
+        let centroid_bytes = size_of::<f32>() * dims.next_multiple_of(DIMS_STEP);
+        let rows = 2 * LEAF_ROWS * (memory_bytes / centroid_bytes / 3 / CENTROID_COPIES).max(1);
+        Self::max_rows_at(memory_bytes, dims).min(u32::try_from(rows).unwrap_or(u32::MAX))
+    }
+
     /// The number of rows for each one that refines the centroids.
     pub(super) fn refinement_stride(&self) -> usize {
         (self.rows as usize / self.leaves() / MIN_REFINING_ROWS).max(1)
@@ -70,20 +79,37 @@ impl BuildOptions {
 
     /// The number of leaves to train. Their centroids take at most a third of the memory.
     pub(super) fn leaves(&self) -> usize {
-        let rows = self.rows as usize;
-        let leaves = (rows / LEAF_ROWS).min(MAX_LEAVES_PER_ROOT * rows.isqrt());
-        leaves
-            .min(self.vectors_in_memory() / 3 / CENTROID_COPIES)
-            .clamp(1, MAX_LEAVES)
+        let max_leaves = self.vectors_in_memory() / 3 / CENTROID_COPIES;
+        leaves_for(self.rows).min(max_leaves).max(1)
     }
 
-    /// The number of leaves to train for rows that are appended to `base`: their share of those that all rows would get.
+    /// The number of leaves to train for rows that are appended to `base`.
     pub(super) fn leaves_added_to(&self, base: &Directory) -> usize {
-        let rows = self.rows.saturating_add(base.rows);
-        let share = Self { rows, ..*self }.leaves() * self.rows as usize / rows as usize;
+        self.share_of_leaves(base.rows, base.leaves(), |rows| {
+            Self { rows, ..*self }.leaves()
+        })
+    }
+
+    /// The number of leaves to train for a tree, whose partitions each hold only their own.
+    pub(super) fn tree_leaves(&self, base: Option<&Tree>) -> usize {
+        match base {
+            Some(base) => self.share_of_leaves(base.rows, base.outlier_leaf() as usize, leaves_for),
+            None => leaves_for(self.rows),
+        }
+    }
+
+    /// The share of appended rows in the leaves that all rows would get.
+    fn share_of_leaves(
+        &self,
+        base_rows: u32,
+        base_leaves: usize,
+        leaves_for: impl Fn(u32) -> usize,
+    ) -> usize {
+        let rows = self.rows.saturating_add(base_rows);
+        let share = leaves_for(rows) * self.rows as usize / rows.max(1) as usize;
         // Even twice as many could still be named beside those of the base.
         share
-            .min(MAX_LEAVES.saturating_sub(base.leaves() / 2) / 2)
+            .min(MAX_LEAVES.saturating_sub(base_leaves / 2) / 2)
             .max(1)
     }
 
@@ -99,7 +125,15 @@ impl BuildOptions {
         (self.memory_bytes / RUN_DIVISOR) as u64
     }
 
-    fn vectors_in_memory(&self) -> usize {
+    pub(super) fn vectors_in_memory(&self) -> usize {
         self.memory_bytes / (size_of::<f32>() * self.padded_dims())
     }
+}
+
+/// The number of leaves that suits `n_rows`.
+fn leaves_for(n_rows: u32) -> usize {
+    let n_rows = n_rows as usize;
+    (n_rows / LEAF_ROWS)
+        .min(MAX_LEAVES_PER_ROOT * n_rows.isqrt())
+        .clamp(1, MAX_LEAVES)
 }

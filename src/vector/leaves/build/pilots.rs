@@ -1,66 +1,61 @@
 //! The exact neighbours of the pilot queries, found while the rows stream past.
 
-use super::model::Model;
+use super::model::place;
 use crate::TopK;
 use crate::clustering::nearest::Points;
 use crate::kernel::{self, norm_squared};
 use crate::leaves::stop::{CALIBRATED_K, witnesses};
+use crate::rabitq::Space;
 
 /// Neighbours of each pilot: enough for the witnesses of the stop rule while half of them are not yet found.
 const NEIGHBOURS_PER_PILOT: usize = 2 * witnesses(CALIBRATED_K);
 
-/// A row that may be among the nearest of a pilot.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Neighbour {
-    pilot: u32,
-    ordinal: u32,
-    distance: f32,
-}
+/// A row that may be among the nearest of a pilot: the position of that pilot, the distance, and the `T` that describes the row.
+pub(super) type Neighbour<T> = (u32, f32, T);
 
 /// The nearest rows of each pilot so far, without the pilot itself.
 #[derive(Debug)]
-pub(super) struct PilotNeighbours {
+pub(super) struct PilotNeighbours<T> {
     points: Points,
-    nearest: Vec<TopK<u32>>,
+    /// The row that each pilot is.
+    rows: Vec<u32>,
+    nearest: Vec<TopK<T>>,
 }
 
-impl PilotNeighbours {
-    pub(super) fn new(model: &Model) -> Self {
-        let vectors: Vec<f32> = model
-            .pilots
+impl<T: Copy + Ord> PilotNeighbours<T> {
+    pub(super) fn new(space: &Space, pilots: &[(u32, Vec<f32>)]) -> Self {
+        let vectors: Vec<f32> = pilots
             .iter()
             .flat_map(|(_, vector)| vector)
             .copied()
             .collect();
-        let dims = model.space.padded_dims();
+        let dims = space.padded_dims();
         Self {
-            points: Points::new(model.place(&vectors).chunks_exact(dims), dims),
-            nearest: vec![TopK::new(NEIGHBOURS_PER_PILOT); model.pilots.len()],
+            points: Points::new(place(space, &vectors).chunks_exact(dims), dims),
+            rows: pilots.iter().map(|(row, _)| *row).collect(),
+            nearest: vec![TopK::new(NEIGHBOURS_PER_PILOT); pilots.len()],
         }
     }
 
-    /// Compares the pilots with placed rows, `[n, padded_dims]`, which begin at the ordinal `first_ordinal`.
+    /// Compares the pilots with placed rows, `[n, padded_dims]`. `describe` names the row at a position as the pilots are named.
     pub(super) fn compare(
         &self,
-        model: &Model,
-        first_ordinal: usize,
+        space: &Space,
         placed: &[f32],
-    ) -> Vec<Neighbour> {
+        describe: impl Fn(usize) -> (u32, T),
+    ) -> Vec<Neighbour<T>> {
         if self.nearest.is_empty() {
             return Vec::new();
         }
-        let dims = model.space.padded_dims();
+        let dims = space.padded_dims();
         let thresholds: Vec<f32> = self.nearest.iter().map(TopK::threshold).collect();
         let mut neighbours = Vec::new();
         self.points.compare(
             placed.chunks_exact(dims),
             &mut Vec::new(),
             |row_index, distances| {
-                let (row, ordinal) = (
-                    &placed[row_index * dims..][..dims],
-                    (first_ordinal + row_index) as u32,
-                );
-                let row_term = 0.5 * (norm_squared(row) + model.space.distance_offset(row));
+                let row = &placed[row_index * dims..][..dims];
+                let row_term = 0.5 * (norm_squared(row) + space.distance_offset(row));
                 let pairs = distances.iter().zip(&thresholds);
                 // Without a branch, since few rows are near any pilot.
                 let is_near = kernel::vectorized(
@@ -72,14 +67,11 @@ impl PilotNeighbours {
                     },
                 );
                 if is_near {
+                    let (row, description) = describe(row_index);
                     for ((distance, threshold), pilot) in pairs.zip(0..) {
                         let distance = distance + row_term;
-                        if distance <= *threshold && model.pilots[pilot as usize].0 != ordinal {
-                            neighbours.push(Neighbour {
-                                pilot,
-                                ordinal,
-                                distance,
-                            });
+                        if distance <= *threshold && self.rows[pilot as usize] != row {
+                            neighbours.push((pilot, distance, description));
                         }
                     }
                 }
@@ -89,21 +81,35 @@ impl PilotNeighbours {
     }
 
     /// Takes the results of [`Self::compare`].
-    pub(super) fn extend(&mut self, neighbours: Vec<Neighbour>) {
-        for neighbour in neighbours {
-            self.nearest[neighbour.pilot as usize].push(neighbour.distance, neighbour.ordinal);
+    pub(super) fn extend(&mut self, neighbours: Vec<Neighbour<T>>) {
+        for (pilot, distance, row) in neighbours {
+            self.offer(pilot, distance, row);
         }
     }
 
-    /// The ordinals of each pilot's neighbours, nearest first.
-    pub(super) fn into_ordinals(self) -> Vec<Vec<u32>> {
-        let ordinals = |nearest: TopK<u32>| {
+    /// Takes one neighbour. Returns whether there is such a pilot.
+    pub(super) fn offer(&mut self, pilot: u32, distance: f32, row: T) -> bool {
+        let nearest = self.nearest.get_mut(pilot as usize);
+        nearest.map(|nearest| nearest.push(distance, row)).is_some()
+    }
+
+    /// The neighbours of all pilots.
+    pub(super) fn all(&self) -> impl Iterator<Item = Neighbour<T>> {
+        (0..).zip(&self.nearest).flat_map(|(pilot, nearest)| {
+            let neighbours = nearest.clone().into_sorted().into_iter();
+            neighbours.map(move |(distance, row)| (pilot, distance, row))
+        })
+    }
+
+    /// The neighbours of each pilot, nearest first.
+    pub(super) fn into_nearest(self) -> Vec<Vec<T>> {
+        let rows = |nearest: TopK<T>| {
             nearest
                 .into_sorted()
                 .into_iter()
-                .map(|(_, ordinal)| ordinal)
+                .map(|(_, row)| row)
                 .collect()
         };
-        self.nearest.into_iter().map(ordinals).collect()
+        self.nearest.into_iter().map(rows).collect()
     }
 }

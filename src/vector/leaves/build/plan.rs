@@ -1,14 +1,15 @@
 //! The pass that assigns all rows, and the directory that follows from it.
 
+use std::sync::Arc;
+
 use super::assign::Assignment;
 use super::bias::bias;
-use super::calibrate::Replays;
+use super::calibrate::{Replays, SPILLS_PER_ROW, cheapest};
 use super::clustering::Spread;
-use super::model::Model;
+use super::model::{Model, place};
 use super::pilots::PilotNeighbours;
 use super::spills::{self, LastBlock, Layout};
 use crate::clustering::cutoff::Cutoff;
-use crate::ivf::DEFAULT_MISS_RATE;
 use crate::ivf::build::RangeExecutor;
 use crate::kernel::distance_squared;
 use crate::leaves::directory::Directory;
@@ -18,17 +19,10 @@ use crate::types::DistanceMetric;
 
 /// Under dot product, queries are scaled to the norm of the row at this rank, since the longest rows are the nearest.
 const LONG_ROW_RANK: usize = 32;
-/// The numbers of spills per row that are tried.
-const SPILLS_PER_ROW: [usize; 3] = [0, 1, 2];
 /// The size of an index tells which was chosen, if it is rounded mostly down: its blocks are padded.
 const SPILLS_ROUNDING: f32 = 0.25;
 /// The patience of an index grows with this power of its leaves as centroids are added. Measured on text embeddings that drift.
-const PATIENCE_EXPONENT: f32 = 0.75;
-/// The cost of ranking a leaf, and of a search that probes none, in blocks scanned.
-const LEAF_COST: f32 = 0.5;
-const SEARCH_COST: f32 = 30.0;
-/// More spills are worth their bytes if a search then costs at most this share.
-const MAX_COST_SHARE: f32 = 0.9;
+pub(super) const PATIENCE_EXPONENT: f32 = 0.75;
 
 /// The assignments of the rows so far.
 #[derive(Debug)]
@@ -38,7 +32,7 @@ pub(super) struct Planner {
     spreads: Vec<Spread>,
     /// Negated squared norms of the rows before placement.
     longest_rows: Cutoff,
-    neighbours: PilotNeighbours,
+    neighbours: PilotNeighbours<u32>,
 }
 
 /// The leaves of every row.
@@ -62,7 +56,7 @@ impl Planner {
             assignments: Vec::with_capacity(rows as usize),
             spreads: vec![Spread::default(); model.clustering.len() + 1],
             longest_rows: Cutoff::new(LONG_ROW_RANK.min(rows as usize)),
-            neighbours: PilotNeighbours::new(model),
+            neighbours: PilotNeighbours::new(&model.space, &model.pilots),
         }
     }
 
@@ -71,7 +65,10 @@ impl Planner {
         let (dims, first_ordinal) = (model.space.dims(), self.assignments.len());
         let task_outputs = executor.run(vectors.len() / dims, |task_rows| {
             let (placed, mut probes) = (
-                model.place(&vectors[task_rows.start * dims..task_rows.end * dims]),
+                place(
+                    &model.space,
+                    &vectors[task_rows.start * dims..task_rows.end * dims],
+                ),
                 Vec::new(),
             );
             let assigned_rows = placed.chunks_exact(model.space.padded_dims()).map(|row| {
@@ -91,8 +88,10 @@ impl Planner {
             });
             (
                 assigned_rows.collect::<Vec<_>>(),
-                self.neighbours
-                    .compare(model, first_ordinal + task_rows.start, &placed),
+                self.neighbours.compare(&model.space, &placed, |index| {
+                    let ordinal = (first_ordinal + task_rows.start + index) as u32;
+                    (ordinal, ordinal)
+                }),
             )
         });
         for (assigned_rows, neighbours) in task_outputs {
@@ -117,7 +116,7 @@ impl Planner {
             counts,
             LastBlock::Filled,
         );
-        let mut directory = self.directory(model, &layouts[0]);
+        let directory = Arc::new(self.directory(model, &layouts[0]));
         let Self {
             assignments,
             neighbours,
@@ -128,25 +127,12 @@ impl Planner {
             &directory,
             &assignments,
             &layouts,
-            neighbours.into_ordinals(),
+            neighbours.into_nearest(),
         );
-        let calibrated_layouts = layouts.into_iter().zip(replays).map(|(layout, replays)| {
-            let patience = replays.patience();
-            let probes = replays.mean_probes(patience.for_miss_rate(DEFAULT_MISS_RATE));
-            (
-                SEARCH_COST + probes * (LEAF_COST + layout.blocks_per_leaf()),
-                layout,
-                patience,
-            )
-        });
-        let cheapest_layout = calibrated_layouts.reduce(|cheapest_so_far, next_layout| {
-            if next_layout.0 <= MAX_COST_SHARE * cheapest_so_far.0 {
-                next_layout
-            } else {
-                cheapest_so_far
-            }
-        });
-        let (_, layout, patience) = cheapest_layout.expect("three layouts");
+        let choices = replays.into_iter().zip(layouts);
+        let (layout, patience) =
+            cheapest(choices.map(|(replays, layout)| (replays, layout.blocks_per_leaf(), layout)));
+        let mut directory = Arc::unwrap_or_clone(directory);
         (directory.first_blocks, directory.patience) = (layout.first_blocks.clone(), patience);
         Plan {
             directory,
@@ -213,7 +199,7 @@ impl Planner {
 /// Replays the searches of the pilots under each layout.
 fn replay(
     model: &Model,
-    directory: &Directory,
+    directory: &Arc<Directory>,
     assignments: &[Assignment],
     layouts: &[Layout],
     neighbours: Vec<Vec<u32>>,
@@ -222,8 +208,8 @@ fn replay(
     let mut rank_of = vec![0; directory.leaves()];
     for ((_, vector), neighbours) in model.pilots.iter().zip(neighbours) {
         let query = directory.query(vector);
-        let mut probes = Probes::new(directory, &query);
-        for (probe, rank) in probes.first(directory, &query, usize::MAX).iter().zip(0..) {
+        let mut probes = Probes::new(Arc::clone(directory).into(), &query);
+        for (probe, rank) in probes.first(&query, usize::MAX).iter().zip(0..) {
             rank_of[probe.leaf as usize] = rank;
         }
         for (layout, first_ranks) in layouts.iter().zip(&mut first_ranks) {

@@ -20,6 +20,17 @@ pub(super) enum LastBlock {
     Partial,
 }
 
+impl LastBlock {
+    /// The entries that a leaf takes if it has offers for them, given those that are cheap enough, its primary rows included.
+    pub(super) fn entries(self, n_primaries: usize, n_accepted: usize) -> usize {
+        let n_blocks = (n_accepted + BLOCK_ROWS / 2) / BLOCK_ROWS;
+        match self {
+            Self::Filled => BLOCK_ROWS * n_blocks.max(n_primaries.div_ceil(BLOCK_ROWS)),
+            Self::Partial => n_accepted,
+        }
+    }
+}
+
 /// For each of `counts`, the layout that accepts about so many offers.
 pub(super) fn layouts<const N: usize>(
     assignments: &[Assignment],
@@ -56,7 +67,7 @@ pub(super) fn layouts<const N: usize>(
 }
 
 /// The number of leading counts whose sum is at most `max_sum`.
-fn leading_within(counts: &[usize], max_sum: usize) -> usize {
+pub(super) fn leading_within(counts: &[usize], max_sum: usize) -> usize {
     let mut sum = 0;
     let fits = |count: &&usize| {
         sum += **count;
@@ -102,11 +113,8 @@ impl Layout {
         max_cost: u16,
         last_block: LastBlock,
     ) {
-        let mut n_entries = n_primaries + offers.partition_point(|(cost, _)| *cost < max_cost);
-        if last_block == LastBlock::Filled {
-            let n_blocks = (n_entries + BLOCK_ROWS / 2) / BLOCK_ROWS;
-            n_entries = BLOCK_ROWS * n_blocks.max(n_primaries.div_ceil(BLOCK_ROWS));
-        }
+        let n_accepted = n_primaries + offers.partition_point(|(cost, _)| *cost < max_cost);
+        let n_entries = last_block.entries(n_primaries, n_accepted);
         let end = self.first_blocks[self.limits.len()] + n_entries.div_ceil(BLOCK_ROWS) as u32;
         self.first_blocks.push(end);
         let first_refused = offers.get(n_entries - n_primaries).copied();

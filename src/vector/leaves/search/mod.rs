@@ -2,6 +2,7 @@
 //!
 //! Owns: the rounds of probes, the scan and the shortlist. Must not know: how an index was built. Read first: [`JointSearch`].
 
+mod block_list;
 mod rejected;
 mod scan;
 mod shortlist;
@@ -11,9 +12,12 @@ use std::sync::Arc;
 use self::scan::IndexScan;
 use self::shortlist::Shortlist;
 use super::directory::Directory;
+use super::index::LeafIndex;
 use super::stop;
 use crate::ivf::SearchWork;
 use crate::rabitq::scaled_to;
+
+pub use self::block_list::{BlockSearch, append_blocks, listed_block_bytes};
 
 /// Lower miss rates count as this one, which keeps error bounds finite.
 const MIN_MISS_RATE: f64 = 1e-9;
@@ -22,9 +26,9 @@ const MIN_MISS_RATE: f64 = 1e-9;
 /// until they stop paying. The indexes share one shortlist, so each is probed only as far as it adds to the nearest rows of all.
 ///
 /// ```text
-/// while let Some(leaves) = search.next_round() {
-///     fetch the leaves that are not at hand, and with them some of search.upcoming(..)
-///     for each index { search.scan(index, ..) }
+/// while let Some(step) = search.next_step() {
+///     load its pages into their trees, and with them search.upcoming_pages(..); or
+///     fetch its leaves that are not at hand, and with them some of search.upcoming(..), then for each index { search.scan(index, ..) }
 /// }
 /// rerank search.finish() by exact distances
 /// ```
@@ -36,6 +40,15 @@ pub struct JointSearch {
     shortlist: Shortlist,
 }
 
+/// The next thing that a search needs, for each of its indexes.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The groups whose pages must be [loaded](super::Tree::load).
+    Load(Vec<Vec<u32>>),
+    /// The leaves of a round, for [`JointSearch::scan`].
+    Scan(Vec<Vec<u32>>),
+}
+
 impl JointSearch {
     /// Starts a search for the `k` rows nearest to `vector`, in indexes of one metric. `miss_rate`, between 0 and 1, is the share
     /// of them that searches may miss on average.
@@ -44,15 +57,21 @@ impl JointSearch {
     ///
     /// # Panics
     /// If `vector` has other dimensions than an index.
-    pub fn new(directories: Vec<Arc<Directory>>, vector: &[f32], k: usize, miss_rate: f64) -> Self {
+    pub fn new(
+        indexes: Vec<impl Into<LeafIndex>>,
+        vector: &[f32],
+        k: usize,
+        miss_rate: f64,
+    ) -> Self {
         let miss_rate = miss_rate.max(MIN_MISS_RATE);
-        let n_rows = directories.iter().map(|index| index.rows as usize).sum();
+        let indexes: Vec<LeafIndex> = indexes.into_iter().map(Into::into).collect();
+        let n_rows = indexes.iter().map(|index| index.rows() as usize).sum();
         // Estimates are comparable only for the same query. The longest rows are the nearest, so their index sets its norm.
-        let norms = directories.iter().map(|index| index.query_norm);
+        let norms = indexes.iter().map(LeafIndex::query_norm);
         let vector = scaled_to(norms.fold(0.0, f32::max), vector);
-        let scan = |(directory, index)| IndexScan::new(index, directory, &vector, miss_rate);
+        let scan = |(leaves, index)| IndexScan::new(index, leaves, &vector, miss_rate);
         Self {
-            scans: directories.into_iter().zip(0..).map(scan).collect(),
+            scans: indexes.into_iter().zip(0..).map(scan).collect(),
             shortlist: Shortlist::new(k.min(n_rows), miss_rate),
         }
     }
@@ -63,14 +82,30 @@ impl JointSearch {
         self.scans[index].selectivity = selectivity;
     }
 
-    /// For each index, the leaves that [`Self::scan`] needs next; `None` once the search is complete.
-    pub fn next_round(&mut self) -> Option<Vec<Vec<u32>>> {
+    /// The next step; `None` once the search is complete.
+    pub fn next_step(&mut self) -> Option<Step> {
         self.shortlist
             .widen(self.scans.iter().map(|scan| scan.work().codes).sum());
         let ends = self.round_ends();
+        let scans = self.scans.iter_mut().zip(&ends);
+        let pages: Vec<Vec<u32>> = scans.map(|(scan, end)| scan.missing_pages(*end)).collect();
+        if !pages.iter().all(Vec::is_empty) {
+            return Some(Step::Load(pages));
+        }
         let scans = self.scans.iter_mut().zip(ends);
         let round: Vec<Vec<u32>> = scans.map(|(scan, end)| scan.start_round(end)).collect();
-        (!round.iter().all(Vec::is_empty)).then_some(round)
+        (!round.iter().all(Vec::is_empty)).then_some(Step::Scan(round))
+    }
+
+    /// Like [`Self::next_step`], for indexes that are whole.
+    ///
+    /// # Panics
+    /// If a tree needs pages.
+    pub fn next_round(&mut self) -> Option<Vec<Vec<u32>>> {
+        match self.next_step()? {
+            Step::Scan(round) => Some(round),
+            Step::Load(_) => panic!("a tree is searched step by step"),
+        }
     }
 
     /// For each index, the number of leaves that are probed after the next round. It stays the same where the stop rule holds.
@@ -128,9 +163,16 @@ impl JointSearch {
         indexes.map(round_end).collect()
     }
 
-    /// The next `count` leaves that the search would probe in an index, beginning with those of the current round.
+    /// The next `count` leaves that the search would probe in an index, beginning with those of the current round. There are
+    /// fewer while pages are missing.
     pub fn upcoming(&mut self, index: usize, count: usize) -> Vec<u32> {
         self.scans[index].upcoming(count)
+    }
+
+    /// The groups whose pages must be loaded so that [`Self::upcoming`] can name `count` leaves.
+    pub fn upcoming_pages(&mut self, index: usize, count: usize) -> Vec<u32> {
+        let scan = &mut self.scans[index];
+        scan.missing_pages(scan.n_scanned.saturating_add(count))
     }
 
     /// Scans the leaves that the round has in an index, whose bytes `leaf_bytes` returns. Only the rows that come close enough

@@ -1,13 +1,11 @@
 //! The scan of one index within a search.
 
-use std::sync::Arc;
-
 use super::rejected::RejectedRows;
 use super::shortlist::{Hit, Shortlist};
 use crate::ivf::{SearchWork, deviations};
 use crate::kernel::{self, prefetch};
 use crate::leaves::block::{self, block_bytes};
-use crate::leaves::directory::Directory;
+use crate::leaves::index::LeafIndex;
 use crate::leaves::probes::Probes;
 use crate::leaves::ranking::Probe;
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, scan_error};
@@ -20,7 +18,6 @@ const NEARBY_LEAVES: usize = 4;
 pub(super) struct IndexScan {
     /// The position among the indexes of the search.
     index: u32,
-    directory: Arc<Directory>,
     query: CodeQuery,
     pub(super) patience: f32,
     probes: Probes,
@@ -42,20 +39,14 @@ struct ProbedBlock<'a> {
 
 impl IndexScan {
     /// Starts a scan. Under dot product, `vector` is already scaled.
-    pub(super) fn new(
-        index: u32,
-        directory: Arc<Directory>,
-        vector: &[f32],
-        miss_rate: f64,
-    ) -> Self {
+    pub(super) fn new(index: u32, leaves: LeafIndex, vector: &[f32], miss_rate: f64) -> Self {
         // A row with several codes passes with its lowest estimate, so a narrower error bound loses as few.
-        let deviations = deviations(miss_rate) / directory.entries_per_row().sqrt().sqrt();
-        let query = CodeQuery::new(&directory.space, vector).with_deviations(deviations);
+        let deviations = deviations(miss_rate) / leaves.entries_per_row().sqrt().sqrt();
+        let query = CodeQuery::new(leaves.space(), vector).with_deviations(deviations);
         Self {
             index,
-            patience: directory.patience.for_miss_rate(miss_rate),
-            probes: Probes::new(&directory, &query),
-            directory,
+            patience: leaves.patience(miss_rate),
+            probes: Probes::new(leaves, &query),
             query,
             n_scanned: 0,
             round_end: 0,
@@ -63,6 +54,11 @@ impl IndexScan {
             selectivity: 1.0,
             rejected_rows: RejectedRows::default(),
         }
+    }
+
+    /// The groups whose pages must be loaded so that `end` leaves can be ranked.
+    pub(super) fn missing_pages(&mut self, end: usize) -> Vec<u32> {
+        self.probes.missing_pages(&self.query, end)
     }
 
     /// Returns the leaves of the round after which `end` are probed, or all.
@@ -74,14 +70,13 @@ impl IndexScan {
 
     /// Ranks the remaining leaves thoroughly, unless that was done. Returns the number that was probed before.
     pub(super) fn rank_thoroughly(&mut self) -> usize {
-        self.probes
-            .rank_thoroughly(&self.directory, &self.query, self.n_scanned)
+        self.probes.rank_thoroughly(&self.query, self.n_scanned)
     }
 
     /// The mean spread of the nearest leaves; infinite where it says nothing about the distance of near rows.
     pub(super) fn nearby_spread(&self) -> f32 {
         let nearest = self.probes.ranked().iter().take(NEARBY_LEAVES);
-        let spreads = nearest.filter_map(|probe| self.directory.spread(probe.leaf));
+        let spreads = nearest.filter_map(|probe| self.probes.index().spread(probe.leaf));
         match spreads.fold((0.0, 0), |(sum, count), spread| (sum + spread, count + 1)) {
             (_, 0) => f32::INFINITY,
             (sum, count) => sum / count as f32,
@@ -90,7 +85,7 @@ impl IndexScan {
 
     pub(super) fn upcoming(&mut self, count: usize) -> Vec<u32> {
         let end = self.n_scanned.saturating_add(count);
-        let probes = self.probes.first(&self.directory, &self.query, end);
+        let probes = self.probes.first(&self.query, end);
         let leaf = |probe: &Probe| probe.leaf;
         probes[self.n_scanned..].iter().map(leaf).collect()
     }
@@ -101,7 +96,7 @@ impl IndexScan {
         leaf_bytes: impl Fn(u32) -> &'a [u8],
         is_match: &mut dyn FnMut(u32) -> bool,
     ) {
-        let size = block_bytes(self.directory.centroids.dims);
+        let size = block_bytes(self.query.placed().len());
         let mut blocks = Vec::with_capacity(4 * (self.round_end - self.n_scanned));
         for rank in self.n_scanned..self.round_end {
             let probe = self.probes.ranked()[rank];

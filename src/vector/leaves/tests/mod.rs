@@ -6,6 +6,7 @@ mod damage;
 mod filters;
 mod joint;
 mod search;
+mod tree;
 
 use std::ops::Range;
 use std::sync::Arc;

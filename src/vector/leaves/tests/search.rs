@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use super::{TestIndex, clumps, row_number, texts};
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::kernel::tests::Numbers;
+use crate::leaves::LeafIndex;
 use crate::leaves::Search;
 use crate::types::DistanceMetric::{Cosine, DotProduct, EuclideanSquared};
 
@@ -50,9 +51,9 @@ fn recall_holds_if_thousands_of_rows_are_within_the_error_of_their_codes() {
     let noise = TestIndex::new(Cosine, Numbers(1).take(80_000 * 128), 128);
     let outcome = noise.ten_nearest(&Numbers(2).take(100 * 128));
     assert!(outcome.recall >= 0.975, "{outcome:?}");
-    assert!(noise.directory.is_unselective());
+    assert!(LeafIndex::Whole(noise.directory).is_unselective());
     let clumped = TestIndex::new(Cosine, clumps(80_000, DIMS, 1), DIMS);
-    assert!(!clumped.directory.is_unselective());
+    assert!(!LeafIndex::Whole(clumped.directory).is_unselective());
 }
 
 #[test]

@@ -32,6 +32,7 @@ fn named(sealed: &SealedSegment) -> Segment {
         stats: sealed.stats.clone(),
         unindexed: sealed.unindexed.clone(),
         texts: None,
+        tenant: None,
         vector_indexes: Vec::new(),
         deletions: Deletions::default(),
     }

@@ -9,16 +9,17 @@ use crate::rabitq::BLOCK_ROWS;
 /// Iterations that find the direction of a split.
 const SPLIT_ITERATIONS: usize = 6;
 
-/// Orders `points`, `[n, dims]`, by splitting them in two again and again. No split cuts through a group of 64.
-pub(super) fn order(points: &[f32], dims: usize) -> Vec<u32> {
+/// Orders `points`, `[n, dims]`, by splitting them in two again and again. No split cuts through a group of 64, and up to
+/// `unordered` points are not split at all.
+pub(super) fn order(points: &[f32], dims: usize, unordered: usize) -> Vec<u32> {
     let mut order: Vec<u32> = (0..(points.len() / dims) as u32).collect();
-    bisect(points, dims, &mut order);
+    bisect(points, dims, unordered, &mut order);
     order
 }
 
 /// Splits by 2-means with halves of fixed sizes, and then each half.
-fn bisect(points: &[f32], dims: usize, order: &mut [u32]) {
-    if order.len() <= 2 {
+fn bisect(points: &[f32], dims: usize, unordered: usize, order: &mut [u32]) {
+    if order.len() <= unordered.max(2) {
         return;
     }
     let alignment = if order.len() > BLOCK_ROWS {
@@ -48,6 +49,6 @@ fn bisect(points: &[f32], dims: usize, order: &mut [u32]) {
         });
     }
     let (first_half, second_half) = order.split_at_mut(middle);
-    bisect(points, dims, first_half);
-    bisect(points, dims, second_half);
+    bisect(points, dims, unordered, first_half);
+    bisect(points, dims, unordered, second_half);
 }

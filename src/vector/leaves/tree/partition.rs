@@ -1,0 +1,83 @@
+//! The bytes of a partition's centroids: its *head*, which the root repeats, and then the page of each group.
+
+use super::group::{Group, page_bytes};
+use crate::error::Result;
+use crate::leaves::bytes::{Reader, corrupted, put_words};
+use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space};
+
+/// A group as the head describes it, beside the code of its mean.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct GroupEntry {
+    pub(super) bits: RowCodeBits,
+    /// The centroids that are no fillers.
+    pub(super) n_ranked: u32,
+    pub(super) n_blocks: u32,
+    /// The checksum of its page.
+    pub(super) checksum: u32,
+    /// The mean of its biases.
+    pub(super) bias: f32,
+}
+
+/// Encodes the centroids of a partition with at least one group.
+pub fn encode_partition(groups: &[Group], checksum: impl Fn(&[u8]) -> u32) -> Vec<u8> {
+    let (mut head, mut pages) = (Vec::new(), Vec::new());
+    put_words(&mut head, [groups.len() as u32]);
+    for group in groups {
+        let (centroids, page) = (&group.centroids, group.encode());
+        let counts = [
+            centroids.bits.count(),
+            centroids.n_ranked() as u32,
+            group.first_blocks[BLOCK_ROWS],
+        ];
+        put_words(&mut head, counts);
+        put_words(
+            &mut head,
+            [checksum(&page), centroids.group_biases[0].to_bits()],
+        );
+        head.extend(&centroids.mean_codes);
+        pages.extend(page);
+    }
+    head.extend(pages);
+    head
+}
+
+/// Decodes all groups of a partition, whose bytes the caller has verified. Errors: `Corrupted`.
+pub fn decode_partition(space: &Space, bytes: &[u8]) -> Result<Vec<Group>> {
+    let (dims, mut reader, mut groups) = (space.padded_dims(), Reader(bytes), Vec::new());
+    for (entry, mean_code) in read_head(dims, &mut reader)? {
+        let page = reader.read_bytes(1, page_bytes(dims, entry.bits))?;
+        groups.push(Group::decode(dims, entry, mean_code, page)?);
+    }
+    reader.finish().map(|()| groups)
+}
+
+/// The head of a partition. Errors: `Corrupted`.
+pub fn partition_head<'a>(space: &Space, bytes: &'a [u8]) -> Result<&'a [u8]> {
+    let mut reader = Reader(bytes);
+    read_head(space.padded_dims(), &mut reader)?;
+    Ok(&bytes[..bytes.len() - reader.0.len()])
+}
+
+pub(super) fn read_head<'a>(
+    dims: usize,
+    reader: &mut Reader<'a>,
+) -> Result<Vec<(GroupEntry, &'a [u8])>> {
+    let n_groups = reader.read_u32()?;
+    if n_groups == 0 {
+        return Err(corrupted("a partition with centroids, found none"));
+    }
+    let read_entry = |_| {
+        let entry = GroupEntry {
+            bits: reader.code_bits()?,
+            n_ranked: reader.read_u32()?,
+            n_blocks: reader.read_u32()?,
+            checksum: reader.read_u32()?,
+            bias: reader.floats(1)?[0],
+        };
+        Ok((
+            entry,
+            reader.read_bytes(1, RowCodeBits::Eight.row_bytes(dims))?,
+        ))
+    };
+    (0..n_groups).map(read_entry).collect()
+}

@@ -1,0 +1,152 @@
+//! Trees on several servers: indexers that share a build and die, and shards that hold its leaves.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use elacsym_engine::engine::EngineOptions;
+use elacsym_engine::query::request::{Consistency, Query, RankBy};
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::types::DocId;
+use elacsym_engine::types::document::RawValue;
+use elacsym_engine::types::role::ServerRole::{self, All, Indexer};
+use harness::node::Node;
+use harness::seeds::in_virtual_time;
+
+use super::Servers;
+use crate::objects;
+use crate::shape::{name_of, query};
+
+/// Time for the claim of a dead server to expire, for a build, and for its garbage to go.
+const SETTLE_MS: u64 = 600_000;
+
+fn scale_down(options: &mut EngineOptions) {
+    options.vector_index.min_rows = 100;
+    options.vector_index.partition_rows = 150;
+    options.compaction.policy.target_rows = 100;
+}
+
+async fn start(seed: u64, roles: &[ServerRole], adjust: fn(&mut EngineOptions)) -> Servers {
+    let mut servers = Servers::start(seed, &[All]).await;
+    servers.nodes.pop().expect("a node").crash(&servers.world);
+    for role in roles {
+        servers.add_with(*role, adjust).await;
+    }
+    servers
+}
+
+/// Writes and flushes segments of `segment_rows`. Returns a few of their ids, each with its vector.
+async fn add_rows(servers: &Servers, ids: Range<u64>, segment_rows: u64) -> Vec<(u64, RawValue)> {
+    let (engine, mut samples) = (&servers.nodes[0].engine, Vec::new());
+    for start in ids.step_by(segment_rows as usize) {
+        let batch = servers.random_vectors(start..start + segment_rows);
+        samples.push((start, batch.upserts[0].attributes[0].1.clone()));
+        engine
+            .write(&name_of(1), batch, None)
+            .await
+            .expect("written");
+        engine.flush(&name_of(1)).await.expect("a flush");
+    }
+    samples
+}
+
+async fn nearest(node: &Node, vector: &RawValue) -> Vec<DocId> {
+    let query = Query {
+        rank_by: RankBy::Vector {
+            attribute: "vector".to_owned(),
+            vector: vector.clone(),
+            exact: false,
+        },
+        limit: 5,
+        ..query(None, Consistency::Strong)
+    };
+    let reply = node.engine.query_one(&name_of(1), query).await;
+    reply
+        .expect("rows")
+        .rows
+        .into_iter()
+        .map(|row| row.id)
+        .collect()
+}
+
+async fn assert_finds_each(node: &Node, samples: &[(u64, RawValue)], case: &str) {
+    for (id, vector) in samples {
+        assert_eq!(nearest(node, vector).await[0], DocId::Uint(*id), "{case}");
+    }
+}
+
+fn n_tasks(node: &Node) -> u64 {
+    node.metrics.index_build.tasks_total.get()
+}
+
+#[test]
+fn two_indexers_share_the_tasks_of_one_build() {
+    in_virtual_time(async {
+        let servers = start(1, &[ServerRole::Query, Indexer, Indexer], scale_down).await;
+        let samples = add_rows(&servers, 0..1_200, 100).await;
+        sleep_ms(SETTLE_MS).await;
+        let tasks = Vec::from_iter(servers.nodes.iter().map(|node| n_tasks(node)));
+        let is_fair = |own: &u64| 10 * own >= 4 * (tasks[1] + tasks[2]);
+        assert!(
+            tasks[0] == 0 && tasks[1] > 10 && tasks[1..].iter().all(is_fair),
+            "{tasks:?}"
+        );
+        assert_finds_each(&servers.nodes[0], &samples, "shared").await;
+    });
+}
+
+#[test]
+fn death_of_either_indexer_at_each_task_of_an_append_loses_nothing_and_leaves_no_garbage() {
+    for victim in [1, 2] {
+        let survives = |n_done: &u64| in_virtual_time(kill_after(victim, *n_done));
+        let n_kills = (0..).take_while(|n_done| !survives(n_done)).count();
+        assert!(n_kills >= 8, "only {n_kills} steps");
+    }
+}
+
+/// Kills an indexer once so many tasks of an append are done. Returns whether the append ended before that.
+async fn kill_after(victim: usize, n_done: u64) -> bool {
+    let (servers, case) = (
+        start(n_done, &[ServerRole::Query, Indexer, Indexer], scale_down).await,
+        format!("{victim} after {n_done}"),
+    );
+    let mut samples = add_rows(&servers, 0..400, 100).await;
+    sleep_ms(30_000).await;
+    let sum = |count: fn(&Node) -> u64| {
+        servers
+            .nodes
+            .iter()
+            .map(|node: &Arc<Node>| count(node))
+            .sum::<u64>()
+    };
+    let n_appends = || sum(|node| node.metrics.index_build.appends_total.get());
+    let n_before = sum(n_tasks);
+    assert!(n_before > 0, "{case}");
+    samples.extend(add_rows(&servers, 400..600, 100).await);
+    while sum(n_tasks) < n_before + n_done && n_appends() == 0 {
+        sleep_ms(1).await;
+    }
+    let has_ended = n_appends() > 0;
+    servers.nodes[victim].crash(&servers.world);
+    for _ in 0..4 {
+        assert_finds_each(&servers.nodes[0], &samples, &case).await;
+        sleep_ms(SETTLE_MS).await;
+    }
+    let engine = &servers.nodes[3 - victim].engine;
+    for _ in 0..2 {
+        engine.collect(&name_of(1), false).await.expect("a pass");
+        sleep_ms(SETTLE_MS).await;
+    }
+    // One root, and no working file.
+    let is_of_index = |key: &String| key.ends_with(".vix");
+    let stored = servers.store.list("ns/", None, None).into_iter();
+    let stored = Vec::from_iter(stored.map(|file| file.key).filter(is_of_index));
+    let live = objects::live_keys(&servers.store, &servers.nodes[3 - victim]).await;
+    assert_eq!(
+        stored,
+        Vec::from_iter(live.into_iter().filter(is_of_index)),
+        "{case}"
+    );
+    let n_repairs = sum(|node| node.metrics.index_build.repairs_total.get());
+    assert!(!stored.is_empty() && n_repairs == 0, "{case}");
+    has_ended
+}
