@@ -440,3 +440,9 @@ fn row_frames_in_a_non_write_entry_are_reported_as_corrupt() {
         }
     }
 }
+
+#[test]
+fn default_settings_write_the_newest_level() {
+    let settings = elacsym::config::Settings::default();
+    assert_eq!(settings.wal.format_level, frame::NEWEST_LEVEL);
+}

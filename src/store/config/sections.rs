@@ -129,7 +129,7 @@ impl Default for ComputeSettings {
 pub struct WalSettings {
     /// Policy for skipping the anchor check. Default `auto`: only on stores that report their clock.
     pub freshness: Freshness,
-    /// Format level to write. Default 8, the newest; lower it while older servers share the store.
+    /// Format level to write. The default is the newest; lower it while older servers share the store.
     pub format_level: u16,
 }
 
@@ -137,7 +137,7 @@ impl Default for WalSettings {
     fn default() -> Self {
         Self {
             freshness: Freshness::default(),
-            format_level: 10,
+            format_level: 11,
         }
     }
 }
