@@ -19,12 +19,6 @@ use crate::lsm::Segment;
 use crate::runtime::ComputePool;
 use crate::store::cache::{Admission, Assembly, BlockCache, CachedFile, Purpose, Shortcuts};
 use crate::store::{Bucket, StoreKind};
-use crate::types::limits;
-
-/// A Parquet file from this size on belongs to a namespace whose first query is short of bytes rather than of requests.
-const LARGE_FILE_BYTES: u64 = 64 << 20;
-/// In such a file, only vectors at most this far apart share a request.
-const NARROW_GAP_BYTES: u64 = 32 << 10;
 
 /// Reads one segment. The footer lives in the cache and may be evicted between uses.
 #[derive(Clone, ThreadSafe)]
@@ -301,10 +295,6 @@ impl SegmentReader {
             .await
     }
 
-    pub(super) fn is_large(&self) -> bool {
-        self.segment().parquet.bytes >= LARGE_FILE_BYTES
-    }
-
     /// Fetches ranges of the Parquet file that have checksums of their own.
     pub(super) async fn parquet_checksummed<F>(
         &self,
@@ -316,10 +306,7 @@ impl SegmentReader {
         F: Future<Output = Result<Vec<u32>>>,
     {
         let cache = &self.0.cache;
-        let gap_bytes = match self.is_large() {
-            true => NARROW_GAP_BYTES,
-            false => limits::CACHE_GAP_BYTES_MAX,
-        };
+        let gap_bytes = files.parquet.gap_bytes();
         cache
             .read_checksummed(&files.parquet, ranges, gap_bytes, sums)
             .await

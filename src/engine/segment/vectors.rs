@@ -175,7 +175,7 @@ impl SegmentReader {
     ) -> Result<Vec<Bytes>> {
         let cache = self.cache();
         let is_early = self.bucket().kind() == StoreKind::Http
-            && self.is_large()
+            && files.parquet.is_large()
             && files.n_vector_reads.fetch_add(1, Ordering::Relaxed) < EARLY_VECTOR_READS
             && !ranges.iter().any(|range| cache.holds(&files.index, range));
         match is_early {

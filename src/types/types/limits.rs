@@ -237,6 +237,10 @@ pub const OPEN_NAMESPACES_MAX: usize = 10_000;
 pub const FILE_BLOCK_BYTES: u64 = 64 << 10;
 /// Largest gap between two needed blocks across which reads are coalesced.
 pub const CACHE_GAP_BYTES_MAX: u64 = 128 << 10;
+/// A file from this size on belongs to a namespace whose first query is short of bytes rather than of requests.
+pub const CACHE_LARGE_FILE_BYTES: u64 = 32 << 20;
+/// Largest gap in such a file.
+pub const CACHE_LARGE_FILE_GAP_BYTES: u64 = 32 << 10;
 /// Largest block request, in bytes: parallel requests are faster than a single larger one.
 pub const CACHE_GET_BYTES_MAX: u64 = 8 << 20;
 /// Maximum number of in-flight block requests per node: bounds connections. A cold query over ten segments issues up to 200.

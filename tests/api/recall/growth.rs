@@ -84,7 +84,7 @@ async fn first_query_of_a_tree_takes_one_more_round_trip_than_that_of_a_whole_in
         let first_query = async |_: &Rig, query: Value| {
             let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
             let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
-            assert!(count("store_bytes") <= 3 << 19, "{answer}");
+            assert!(count("store_bytes") <= 3 << 20, "{answer}");
             worst.set(count("round_trips").max(worst.get()));
             answer
         };

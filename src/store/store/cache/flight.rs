@@ -128,7 +128,11 @@ fn group_into_requests(file: &CachedFile, blocks: &[u32]) -> Vec<Range<usize>> {
     let ranges = blocks
         .iter()
         .map(|block| file.range_of(&(*block..block + 1)));
-    coalesce(&ranges.collect::<Vec<_>>(), RequestLimits::CACHE)
+    let limits = RequestLimits {
+        gap_bytes: file.gap_bytes(),
+        ..RequestLimits::CACHE
+    };
+    coalesce(&ranges.collect::<Vec<_>>(), limits)
 }
 
 /// Joins a flight at most once; `false` if its last reader was just dropped.

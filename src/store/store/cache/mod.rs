@@ -483,6 +483,19 @@ impl fmt::Debug for BlockCache {
 }
 
 impl CachedFile {
+    /// Whether reads should spare bytes rather than requests.
+    pub fn is_large(&self) -> bool {
+        self.bytes >= limits::CACHE_LARGE_FILE_BYTES
+    }
+
+    /// The largest gap across which reads are coalesced.
+    pub fn gap_bytes(&self) -> u64 {
+        match self.is_large() {
+            true => limits::CACHE_LARGE_FILE_GAP_BYTES,
+            false => limits::CACHE_GAP_BYTES_MAX,
+        }
+    }
+
     fn key(&self, block: u32) -> PartKey {
         PartKey {
             hash: self.hash,
