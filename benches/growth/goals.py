@@ -18,6 +18,7 @@ SMALL_BUILDS = Target([1.5], [1.1])
 BUSIER_INDEXER = Target([0.6], [0.6])
 # Round trips, requests and MB.
 FILTERED = Target([8, 600, 40], [6, 300, 15])
+DECLARED_TENANT = Target([7, 400, 15], [5, 150, 5])
 
 
 def recall_cell(recall: float) -> str:

@@ -19,7 +19,7 @@ FULL_ROWS = 10_000_000
 CACHE_MIB = 2_048
 SMALL_BUILD_KIB = (512 << 10) // 30
 # The least that a server accepts. With more memory than was wanted, the figure gets no verdict.
-BUILD_KIB_MIN = 64 << 10
+BUILD_KIB_MIN = 16 << 10
 
 
 def first_query(bench: Bench, remote: Remote, body: bytes) -> tuple[Reads, bytes]:
