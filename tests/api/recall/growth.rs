@@ -71,27 +71,31 @@ async fn double_in_twentieths(partition_rows: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn first_query_of_a_tree_takes_one_more_round_trip_than_that_of_a_whole_index() {
-    let mut worst_trips = Vec::new();
+    let mut costs = Vec::new();
     for partition_rows in [1 << 20, 2_000] {
         let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
         let rig = Rig::on(Arc::clone(&bucket), |options| {
             options.compaction.enabled = false;
             options.vector_index.partition_rows = partition_rows;
         });
-        let (mut corpus, worst) = (Corpus::new(rig, DIMS, 12, 0.1), Cell::new(0));
+        let (mut corpus, cost) = (Corpus::new(rig, DIMS, 12, 0.1), Cell::new((0, 0)));
         corpus.add((0..20_000).map(|row| row % TOPICS)).await;
         settle(&corpus.rig).await;
         let first_query = async |_: &Rig, query: Value| {
             let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
             let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
-            assert!(count("store_bytes") <= 3 << 20, "{answer}");
-            worst.set(count("round_trips").max(worst.get()));
+            let (round_trips, n_bytes) = cost.get();
+            cost.set((
+                round_trips.max(count("round_trips")),
+                n_bytes + count("store_bytes"),
+            ));
             answer
         };
         assert!(corpus.recall(0..24, |_| true, first_query).await >= RECALL_MIN);
-        worst_trips.push(worst.get());
+        costs.push(cost.get());
     }
-    assert_eq!(worst_trips, [4, 5]);
+    assert_eq!([costs[0].0, costs[1].0], [4, 5]);
+    assert!(costs[1].1 <= costs[0].1 * 5 / 4, "bytes: {costs:?}");
 }
 
 #[tokio::test(start_paused = true)]
