@@ -5,7 +5,7 @@ use crate::rabitq::Estimate;
 
 /// The rows to keep by their scan codes alone: so many for each row requested, and so many more.
 const COARSE_ROWS_PER_RESULT: usize = 8;
-const COARSE_EXTRA_ROWS: usize = 384;
+const COARSE_EXTRA_ROWS: usize = 1_024;
 
 /// Rows that may be among the k nearest, judging by their codes.
 ///
