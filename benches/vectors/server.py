@@ -135,7 +135,10 @@ class Server:
         """Merges and indexes what is due. An idle server may not have begun, and a starved one looks idle."""
         self.client.reconnect()
         while not self.client.compact():
-            pass
+            # Each request would queue another operation behind a long build, until the server refuses them.
+            while self.claimed():
+                time.sleep(1)
+            self.client.reconnect()
 
     def stop(self) -> None:
         self.client.socket.close()
