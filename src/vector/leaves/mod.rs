@@ -2,7 +2,7 @@
 //!
 //! Rows are clustered into *leaves* of about 64, and each is *spilled* to up to three more. A leaf is one range of 1-bit codes
 //! and row numbers. The *directory* has the centroids. A search ranks the leaves, scans them until the stop rule ends it, and
-//! returns the rows whose exact distances are needed (`docs/decisions/0017-one-leaf-index-for-a-namespace.md`). A large index is a [`Tree`],
+//! returns the rows whose exact distances are needed (`docs/decisions/0023-one-tree-for-an-attribute.md`). A large index is a [`Tree`],
 //! whose directory is loaded in pages and built in partitions.
 //!
 //! Owns: the layout of the directory and the leaves, their construction from a stream of rows, and the search.

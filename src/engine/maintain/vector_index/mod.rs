@@ -1,8 +1,8 @@
 //! Vector indexes across segments: builds them in the background, and drops damaged and obsolete ones.
 //!
 //! Owns: when this node builds (`mod.rs`), the build (`build.rs`; then `whole.rs` or `tree/`), that of a distributed load
-//! (`unpublished.rs`), the rows that a merge
-//! moves (`moved_rows.rs`). Must not know: which rows are worth an index (`lsm::vector_policy`), what leaves hold.
+//! (`unpublished.rs`), the rows that a merge moves (`moved_rows.rs`). Must not know: which rows are worth an index
+//! (`lsm::vector_policy`), what leaves hold.
 //!
 //! The steps are claim, read the vectors several times, upload, commit. The claim reserves the segments like that of a merge, so
 //! one server builds while the others go on flushing and merging new segments. A failure leaves only unreferenced files.

@@ -1,13 +1,13 @@
 //! The construction of a tree, in tasks of bounded memory that several machines can share.
 //!
-//! It is the k-means of a whole index, in [rounds](Round). In each, [`Assigner`]s rank all centroids for some of the rows, and leave
+//! Runs the k-means of a whole index in [rounds](Round). In each, [`Assigner`]s rank all centroids for some of the rows, and leave
 //! *records* for the partitions. Each partition then moves its centroids ([`Trainer`]) or, in the end, fills its leaves
 //! ([`Entries`]). Rows thus cross the borders of partitions freely, as do their spills.
 //!
 //! ```text
 //! let (plan, parents) = TreePlan::new(options, base, sample, n_partitions);
 //! Seed, Refine, Refine: assign all rows; train each partition
-//! Fill: assign all rows; plan.calibrate(..); fill each partition, those of the base too
+//! Fill: assign all rows; calibration.finish(..); fill each partition, those of the base too
 //! plan.encode_root(..)
 //! ```
 //!
