@@ -4,7 +4,7 @@
 //! garbage collection therefore treat its files like any other file of a segment. An index is derived: removing it is always safe,
 //! and its rows are then searched segment by segment. A build reserves its segments with the claim of a compaction.
 //!
-//! Reasons: `docs/decisions/0017-one-leaf-index-for-a-namespace.md`.
+//! Reasons: `docs/decisions/0023-one-tree-for-an-attribute.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
