@@ -96,23 +96,15 @@ pub(super) async fn with_ids(
 ) -> Result<FetchedRows> {
     let mut ids = HashMap::new();
     if attrs.is_empty() {
+        let mut lookups = Vec::new();
         for (segment_number, rows) in &mut rows_by_segment {
-            rows.sort_unstable();
-            rows.dedup();
-            let Some(reader) = source.segments.get(*segment_number) else {
-                continue;
-            };
-            let indexed_ids = (source.unreadable)
-                .or_fall_back(reader.segment(), reader.ids_of(rows).await)
-                .map_err(|error| with_segment_context(error, reader.segment()))?;
-            if let Some(indexed_ids) = indexed_ids.flatten() {
-                ids.extend(
-                    rows.drain(..)
-                        .map(|row| (*segment_number, row))
-                        .zip(indexed_ids),
-                );
-            }
+            lookups.push(take_indexed_ids(source, *segment_number, rows));
         }
+        let mut lookups = stream::iter(lookups).buffered(SEGMENT_CONCURRENCY);
+        while let Some(indexed_ids) = lookups.try_next().await? {
+            ids.extend(indexed_ids);
+        }
+        drop(lookups);
         rows_by_segment.retain(|_, rows| !rows.is_empty());
     }
     let fetched_rows = from_segments(source, rows_by_segment, attrs, true).await?;
@@ -120,6 +112,27 @@ pub(super) async fn with_ids(
         ids,
         ..fetched_rows
     })
+}
+
+/// Empties `rows` and returns their ids, if the segment's index file has them.
+async fn take_indexed_ids(
+    source: &Source,
+    segment_number: usize,
+    rows: &mut Vec<u32>,
+) -> Result<Vec<((usize, u32), DocId)>> {
+    rows.sort_unstable();
+    rows.dedup();
+    let Some(reader) = source.segments.get(segment_number) else {
+        return Ok(Vec::new());
+    };
+    let ids = (source.unreadable)
+        .or_fall_back(reader.segment(), reader.ids_of(rows).await)
+        .map_err(|error| with_segment_context(error, reader.segment()))?;
+    let Some(ids) = ids.flatten() else {
+        return Ok(Vec::new());
+    };
+    let addresses = rows.drain(..).map(|row| (segment_number, row));
+    Ok(addresses.zip(ids).collect())
 }
 
 /// Reads rows, keyed by segment number, with one column read per segment.
