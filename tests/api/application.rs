@@ -36,7 +36,9 @@ fn vector(number: u64) -> Vec<f64> {
 fn upsert(numbers: impl Iterator<Item = u64>) -> Value {
     let row = |number: u64| {
         let random = SeededEntropy::new(!number);
-        let words = Vec::from_iter((0..55).map(|_| format!("word{}", skewed(&random, 20_000))));
+        let mut words = Vec::from_iter((0..55).map(|_| format!("word{}", skewed(&random, 20_000))));
+        words.extend((number == 78).then(|| "cast".to_owned()));
+        words.extend(number.is_multiple_of(200).then(|| "coast scene".to_owned()));
         let tenant = format!("t{}", skewed(&random, 300));
         json!({"id": id(number), "vector": vector(number), "text": words.join(" "), "tenant": tenant, "at": number})
     };
@@ -80,9 +82,24 @@ async fn first_query_of_each_kind_keeps_to_its_round_trips_requests_and_bytes() 
         (
             "search box",
             json!({"search": "word3 word70 word900"}),
-            [6, 45, 4_600],
+            [5, 45, 4_600],
+        ),
+        (
+            "search box with ties",
+            json!({"search": "scene"}),
+            [6, 38, 2_000],
+        ),
+        (
+            "search box with a rare word",
+            json!({"search": "cast scene"}),
+            [6, 52, 2_900],
         ),
         ("words", json!({"rank_by": words}), [5, 32, 3_400]),
+        (
+            "words, ids alone",
+            json!({"rank_by": words, "include_attributes": ["id"]}),
+            [5, 26, 2_000],
+        ),
         (
             "phrase",
             json!({"rank_by": words, "filters": phrase}),
@@ -104,9 +121,12 @@ async fn first_query_of_each_kind_keeps_to_its_round_trips_requests_and_bytes() 
         for (kind, query, bounds) in &kinds {
             let mut query = query.clone();
             query["limit"] = json!(10);
-            query["include_attributes"] = json!(["text", "tenant"]);
+            let returned = query.get("include_attributes").map_or("text", |_| "id");
+            if returned == "text" {
+                query["include_attributes"] = json!(["text", "tenant"]);
+            }
             let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
-            assert!(answer["rows"][0]["text"].is_string(), "{kind}: {answer}");
+            assert!(answer["rows"][0][returned].is_string(), "{kind}: {answer}");
             let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
             let found = [
                 count("round_trips"),

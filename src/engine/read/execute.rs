@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
+use tokio::sync::SetOnce;
 
 use super::bind::{BoundSubquery, PreparedSubquery};
 use super::output::{ScanStats, SubqueryOutput};
@@ -135,12 +136,26 @@ async fn run_search<'a>(
     let prepared = search_box::bind_with_spellings(source, subquery, prepared);
     let (mut prepared, lookups) = Span::child("spell").scope(prepared).await?;
     let facets = search.facets.as_deref();
-    let (mut output, mut counts) =
-        run_with_facets(namespace, source, at, &prepared, facets).await?;
-    if !output.stats.has_full_match
-        && let Some(corrected) =
-            search_box::bind_with_rare_word_corrected(source, subquery, &prepared, lookups).await?
-    {
+    let has_full_match = Arc::new(SetOnce::new());
+    let as_typed = async {
+        let source = Box::new(Source {
+            has_full_match: Some(Arc::clone(&has_full_match)),
+            ..source.clone()
+        });
+        let (output, counts) = run_with_facets(namespace, &source, at, &prepared, facets).await?;
+        // Not every plan ranks by tiers.
+        let _ = has_full_match.set(output.stats.has_full_match);
+        Ok((output, counts))
+    };
+    // Beside the fetch of the rows, since it seldom changes them.
+    let correct = async {
+        if *has_full_match.wait().await {
+            return Ok(None);
+        }
+        search_box::bind_with_rare_word_corrected(source, subquery, &prepared, lookups).await
+    };
+    let ((mut output, mut counts), corrected) = future::try_join(as_typed, correct).await?;
+    if let Some(corrected) = corrected {
         prepared = corrected;
         (output, counts) = run_with_facets(namespace, source, at, &prepared, facets).await?;
     }

@@ -30,6 +30,9 @@ pub(super) async fn merge_ordered(
     stats.has_full_match = tiers
         .chain(candidates.iter().map(|row| row.rank.0))
         .any(|tier| tier > 0.0);
+    if let Some(has_full_match) = &source.has_full_match {
+        let _ = has_full_match.set(stats.has_full_match);
+    }
     if query.limit == 0 {
         return Ok((Winners::Ranked(Vec::new()), None));
     }

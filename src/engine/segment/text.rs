@@ -244,7 +244,7 @@ impl SegmentReader {
     }
 
     /// Counts rows as [`TextIndex::count`] does, in an index that serves the attribute. A later lookup of the terms in that `detail`
-    /// finds their blocks cached. Errors: as `postings`. Cancel safe.
+    /// finds their blocks cached, and with positions also the field lengths. Errors: as `postings`. Cancel safe.
     #[boxed]
     pub async fn count_terms(
         &self,
@@ -256,9 +256,11 @@ impl SegmentReader {
         let Some(index) = files.footer.text(attr) else {
             return Ok(Corpus::default());
         };
-        let blocks = self
-            .term_blocks(&files, index, (terms, detail), false)
+        let with_lengths = detail == TextDetail::Positions;
+        let mut blocks = self
+            .term_blocks(&files, index, (terms, detail), with_lengths)
             .await?;
+        blocks.truncate(blocks.len() - usize::from(with_lengths));
         index
             .count(terms, &blocks)
             .map_err(|error| self.with_index_context(error))

@@ -14,6 +14,8 @@ use std::sync::Arc;
 use self::part::add_work;
 use super::index_fallback::UnreadableIndexes;
 use super::warmup::WarmupQueue;
+use tokio::sync::SetOnce;
+
 use crate::ThreadSafe;
 use crate::filter::RowMask;
 use crate::index::tenants::Tenants;
@@ -67,6 +69,8 @@ pub(crate) struct Source {
     pub(super) texts: Option<Arc<Texts>>,
     /// The synonyms of the namespace, if the request has a search box.
     pub(super) thesaurus: Option<Arc<Thesaurus>>,
+    /// Set once the rows of a search box are ranked, and before they are fetched: whether any has all its words.
+    pub(super) has_full_match: Option<Arc<SetOnce<bool>>>,
     /// The servers that share the work; `None` if this one does it all.
     pub(super) spread: Option<Arc<Spread>>,
     /// The numbers of the segments to read, ascending; `None` for all.
@@ -101,6 +105,7 @@ impl Source {
             warmup: Arc::default(),
             texts: None,
             thesaurus: None,
+            has_full_match: None,
             spread: None,
             share: None,
             scan_bytes: shared.cache.scan_bytes(),
