@@ -304,3 +304,28 @@ async fn rare_word_is_corrected_only_if_that_gives_the_first_row_with_all_words(
     })
     .await;
 }
+
+#[tokio::test]
+async fn in_a_large_dictionary_only_an_unknown_word_gets_another_first_letter() {
+    for (n_terms, expected) in [(0, json!({"toast": ["coast"]})), (320_000, json!({}))] {
+        let texts = [&["Cast toast"][..], &["Coast scene"; 10]].concat();
+        let rig = rig_of(&texts, json!(true)).await;
+        for start in (0..n_terms).step_by(80_000) {
+            let text = Vec::from_iter((start..start + 80_000).map(|term| format!("t{term}")));
+            rig.write(json!({"upsert_rows": [{"id": 100 + start, "t": text.join(" ")}]}))
+                .await;
+        }
+        rig.post("flush").await;
+        for (text, corrections) in [
+            ("toast scene", expected),
+            ("cast scene", json!({"cast": ["coast"]})),
+            ("boast scene", json!({"boast": ["coast", "toast"]})),
+        ] {
+            let answer = rig.query(json!({"search": text, "limit": 9})).await;
+            assert_eq!(
+                answer["search"]["corrections"], corrections,
+                "{text}, {n_terms}"
+            );
+        }
+    }
+}

@@ -6,6 +6,7 @@ use futures::future::{try_join, try_join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::terms::{Frequencies, Vocabulary};
+use super::variants::WHOLE_DICTIONARY_TERMS_MAX;
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::query::search::typos::{Candidate, Correction, Term, Word};
@@ -118,7 +119,7 @@ async fn correct_word(source: &Source, word: &Word, frequency: u64) -> Result<Op
     let lookups: Vec<_> = word
         .terms
         .iter()
-        .map(|term| candidates(source, word, term, &neighbours[&term.analysis]))
+        .map(|term| candidates(source, (word, frequency), term, &neighbours[&term.analysis]))
         .collect();
     let mut replacements = stream::iter(lookups)
         .buffered(LOOKUP_CONCURRENCY)
@@ -138,19 +139,22 @@ async fn correct_word(source: &Source, word: &Word, frequency: u64) -> Result<Op
 /// The stored candidates for a word in one attribute, each with that attribute and an upper bound on its document frequency.
 async fn candidates(
     source: &Source,
-    word: &Word,
+    (word, frequency): (&Word, u64),
     term: &Term,
     neighbours: &[Candidate],
 ) -> Result<Vec<(String, Candidate, u64)>> {
     let vocabulary = Vocabulary::new(source, &term.attribute)?.with_hidden_rows();
     let is_scanned = word.is_scanned(term);
+    // Each other initial is another block in every segment, and a word that documents have is seldom a typo.
+    let keeps_initial = frequency > 0 && vocabulary.size().await? > WHOLE_DICTIONARY_TERMS_MAX;
+    let initial = term.initial();
     let unscanned = neighbours
         .iter()
         .map(|other| &other.token)
-        .filter(|token| !is_scanned(token));
+        .filter(|token| !is_scanned(token) && (!keeps_initial || token.starts_with(&initial)));
     let unscanned: BTreeSet<_> = unscanned.collect();
     let (similar_terms, counts) = try_join(
-        vocabulary.terms(vec![term.initial()], word.is_near(term)),
+        vocabulary.terms(vec![initial.clone()], word.is_near(term)),
         vocabulary.frequencies(unscanned.iter().copied().cloned().collect()),
     )
     .await?;
