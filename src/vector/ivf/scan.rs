@@ -4,9 +4,12 @@
 //! comparisons after them, so that no mispredicted branch waits for a product.
 
 use super::choose::ClusterProbe;
+use super::clusters::Clusters;
 use super::shortlist::Shortlist;
-use crate::kernel::{ones, prefetch};
-use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, ROUNDING, scan_bytes, scan_error};
+use crate::kernel::{distance_squared, ones, prefetch};
+use crate::rabitq::{
+    BLOCK_ROWS, CodeQuery, Correction, Estimate, ROUNDING, scan_bytes, scan_error,
+};
 
 /// Rows refined per batch.
 const BATCH_ROWS: usize = 16;
@@ -14,6 +17,9 @@ const BATCH_ROWS: usize = 16;
 const PREFETCHED_BYTES: usize = 3 << 10;
 /// Sampling interval for rows that the filter rejects. Their count among the nearest determines how far to search.
 const REJECTED_SAMPLE_INTERVAL: usize = 8;
+/// The share of the error bound that holds for candidates from scan codes alone, each of which is a request to a remote store. On text
+/// embeddings it halves their number, and loses 0.5 to 1.3 % of the nearest rows at the default miss rate.
+const UNREFINED_DEVIATIONS_SHARE: f32 = 0.78;
 
 /// The encoded data of one cluster.
 #[derive(Debug, Clone, Copy)]
@@ -112,11 +118,16 @@ impl<'a> Scan<'a> {
     pub(super) fn scan_cluster(
         &mut self,
         probe: &ClusterProbe,
-        n_rows: usize,
+        clusters: &Clusters,
         bytes: &ClusterBytes<'a>,
         next_scan_codes: Option<&[u8]>,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
+        let cluster = probe.cluster as usize;
+        let (n_rows, query) = (clusters.slots(cluster).len(), self.query);
+        let correction = query.correction(probe.centroid_distance, |other| {
+            distance_squared(other.placed(), clusters.centroid(cluster))
+        });
         let block_bytes = scan_bytes(BLOCK_ROWS, self.query.placed().len());
         let blocks = bytes.scan.chunks_exact(block_bytes);
         let mut next_blocks = blocks.clone().skip(1).chain(next_scan_codes);
@@ -137,7 +148,7 @@ impl<'a> Scan<'a> {
                 }),
             };
             if bytes.codes.is_empty() {
-                self.push_unrefined(probe, bytes, (block, first_slot), matches);
+                self.push_unrefined((probe, correction), bytes, (block, first_slot), matches);
                 continue;
             }
             let n_queued = self.queue.len();
@@ -167,24 +178,30 @@ impl<'a> Scan<'a> {
     #[cold]
     fn push_unrefined(
         &mut self,
-        probe: &ClusterProbe,
+        (probe, correction): (&ClusterProbe, Option<Correction<'_>>),
         bytes: &ClusterBytes<'_>,
         (block, first_slot): (&[u8], usize),
         matches: u64,
     ) {
+        let mut error_scale = self.query.error_scale(probe.centroid_distance);
+        if let Some(correction) = correction.filter(|_| matches != 0) {
+            correction.apply(block, &mut self.estimates);
+            error_scale = correction.error_scale;
+        }
+        let deviations = UNREFINED_DEVIATIONS_SHARE * self.query.deviations();
         for bit in ones(matches) {
             let Some(row) = bytes.rows.as_chunks().0.get(first_slot + bit) else {
                 continue;
             };
             let estimate = Estimate {
                 distance: self.estimates[bit] + probe.centroid_distance,
-                deviation: self.query.error_scale(probe.centroid_distance) * scan_error(block, bit),
+                deviation: error_scale * scan_error(block, bit),
                 rounding: 2.0 * ROUNDING * probe.centroid_distance,
             };
             let row = (self.index, u32::from_le_bytes(*row));
             self.results
                 .shortlist
-                .push(estimate, self.query.deviations(), row, probe.far_depth());
+                .push(estimate, deviations, row, probe.far_depth());
         }
     }
 

@@ -324,7 +324,7 @@ impl Search {
                 self.work.clusters += 1;
                 self.work.codes += n_rows as u64;
                 let next_scan_codes = next_bytes.map(|next_bytes| next_bytes.scan);
-                scan.scan_cluster(probe, n_rows, bytes, next_scan_codes, matching);
+                scan.scan_cluster(probe, clusters, bytes, next_scan_codes, matching);
             }
         }
         scan.finish();

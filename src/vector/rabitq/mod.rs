@@ -15,6 +15,7 @@
 //! near 0 may be negative.
 
 mod encode;
+mod origin;
 mod query;
 mod rotation;
 mod round;
@@ -26,6 +27,7 @@ pub use query::{CodeQuery, Estimate, ROUNDING};
 pub use space::Space;
 
 pub(crate) use encode::{add_biases, clear_block};
+pub(crate) use origin::Correction;
 pub(crate) use single::{
     ScanEncoder, copy_scan_code, decode_point, has_scan_code, put_scan_code, scan_code_bytes,
     scan_error, snap,

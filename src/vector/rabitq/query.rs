@@ -1,6 +1,7 @@
 //! Distance estimation between a query and codes.
 
 use super::encode::{ERROR_RATIO_MIN, split_row_code};
+use super::origin::{Correction, Origin};
 use super::round::{max_abs, nearest_bits};
 use super::space::Space;
 use crate::kernel::{
@@ -55,6 +56,7 @@ pub struct CodeQuery {
     levels: Levels,
     level_scale: f32,
     level_sum: i64,
+    origin: Option<Box<Origin>>,
 }
 
 impl CodeQuery {
@@ -98,6 +100,7 @@ impl CodeQuery {
             levels,
             level_scale,
             placed: placed.into(),
+            origin: None,
         }
     }
 
@@ -105,6 +108,25 @@ impl CodeQuery {
     #[must_use]
     pub fn with_deviations(self, deviations: f32) -> Self {
         Self { deviations, ..self }
+    }
+
+    /// Prepares finer estimates for a search without row codes, if the metric of the query's space allows them.
+    #[must_use]
+    pub fn without_row_codes(self, space: &Space) -> Self {
+        let origin = Origin::new(space, &self).map(Box::new);
+        Self { origin, ..self }
+    }
+
+    /// The correction of the estimates of [`Self::scan`] in a cluster, after [`Self::without_row_codes`]. `distance_from` returns the
+    /// squared distance of its centroid from another query.
+    pub(crate) fn correction(
+        &self,
+        centroid_distance: f32,
+        distance_from: impl FnOnce(&Self) -> f32,
+    ) -> Option<Correction<'_>> {
+        self.origin
+            .as_ref()?
+            .correction(self, centroid_distance, distance_from)
     }
 
     /// The error bound of an estimate, in standard deviations.

@@ -53,6 +53,12 @@ struct ClusteredPart {
     skips_row_codes: bool,
 }
 
+impl ClusteredPart {
+    fn reads_row_codes(&self) -> bool {
+        self.strategy != Strategy::ScanCodes && !self.skips_row_codes
+    }
+}
+
 /// Finds the nearest rows in segments, which are ascending. With `is_beside_index`, a vector index has most rows of the search.
 ///
 /// Errors: from the readers, naming the segment. Cancel safe.
@@ -224,7 +230,10 @@ async fn search_by_codes(
     let vector = Clusters::query(clusters, nearest.vector);
     let targets = indexed.iter().map(|segment| {
         let miss_rate = segment.part.miss_rate(nearest.attribute);
-        let query = CodeQuery::new(&segment.clusters.space, &vector);
+        let mut query = CodeQuery::new(&segment.clusters.space, &vector);
+        if !segment.reads_row_codes() {
+            query = query.without_row_codes(&segment.clusters.space);
+        }
         SearchTarget {
             clusters: Arc::clone(&segment.clusters.clusters),
             query: Arc::new(query.with_deviations(deviations(miss_rate))),
@@ -436,10 +445,8 @@ async fn fetch(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Result<Vec
                 return Ok(Vec::new());
             }
             let reader = &segment.part.reader;
-            let with_row_codes =
-                segment.strategy != Strategy::ScanCodes && !segment.skips_row_codes;
             let codes = reader
-                .cluster_codes(&segment.clusters, &clusters, with_row_codes)
+                .cluster_codes(&segment.clusters, &clusters, segment.reads_row_codes())
                 .await;
             codes.map_err(|error| with_segment_context(error, reader.segment()))
         });

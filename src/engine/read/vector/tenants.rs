@@ -21,7 +21,7 @@ use crate::vector::ivf::SearchWork;
 use crate::vector::leaves::BlockSearch;
 
 /// Tenants with more bytes of codes are found in a vector index, if they are a large enough share of it.
-const SCANNED_BYTES_MAX: u64 = 8 << 20;
+const TENANT_BYTES_MAX: u64 = 8 << 20;
 /// Pieces of one segment that are fetched and scanned together: about 2 MiB.
 const BATCH_PIECES: usize = 32;
 
@@ -108,7 +108,7 @@ impl TenantScan {
 
     /// Whether the search needs no vector index.
     pub(in crate::read) fn suffices(&self) -> bool {
-        self.is_complete && self.bytes() <= SCANNED_BYTES_MAX
+        self.is_complete && self.bytes() <= TENANT_BYTES_MAX
     }
 
     /// Whether it has the codes of a segment.

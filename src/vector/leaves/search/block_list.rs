@@ -11,6 +11,9 @@ use crate::rabitq::{
     BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, ScanEncoder, Space, scaled_to, scan_error, snap,
 };
 
+/// The share of the usual error bound. A scan of all blocks misses none, so quantization may use more of the miss rate.
+const DEVIATIONS_SHARE: f32 = 0.86;
+
 /// The size of a listed block: an 8-bit code of its centroid, around zero, and a block of a leaf.
 pub fn listed_block_bytes(space: &Space) -> usize {
     RowCodeBits::Eight.row_bytes(space.padded_dims()) + block_bytes(space.padded_dims())
@@ -66,7 +69,7 @@ impl BlockSearch {
         let miss_rate = miss_rate.max(super::MIN_MISS_RATE);
         Self {
             vector: scaled_to(query_norm, vector),
-            deviations: deviations(miss_rate),
+            deviations: DEVIATIONS_SHARE * deviations(miss_rate),
             shortlist: Shortlist::new(k, miss_rate),
             n_codes: 0,
         }
@@ -81,6 +84,7 @@ impl BlockSearch {
         mut is_match: impl FnMut(u32) -> bool,
     ) -> u64 {
         let query = CodeQuery::new(space, &self.vector).with_deviations(self.deviations);
+        let query = query.without_row_codes(space);
         let norm_squared = kernel::norm_squared(query.placed());
         let code_bytes = RowCodeBits::Eight.row_bytes(space.padded_dims());
         let (mut estimates, mut n_codes) = ([0.0; BLOCK_ROWS], 0);
@@ -99,7 +103,17 @@ impl BlockSearch {
                 threshold,
                 &mut estimates,
             );
-            let margin_scale = query.deviations() * query.error_scale(centroid_distance);
+            let distance_from = |other: &CodeQuery| {
+                other.distance(&bytes[..code_bytes], kernel::norm_squared(other.placed()))
+            };
+            let mut error_scale = query.error_scale(centroid_distance);
+            if survivors != 0
+                && let Some(correction) = query.correction(centroid_distance, distance_from)
+            {
+                correction.apply(codes, &mut estimates);
+                error_scale = correction.error_scale;
+            }
+            let margin_scale = query.deviations() * error_scale;
             for position in kernel::ones(survivors) {
                 let hit = Hit {
                     index: list,

@@ -3,6 +3,7 @@
 mod edges;
 mod errors;
 mod grid;
+mod origin;
 mod placed;
 
 use super::{CodeQuery, RowCodeBits, Space, encode_cluster, scan_bytes};
