@@ -19,6 +19,7 @@ from .rows import Rows
 # Replaced files would else fill the disk.
 SETTINGS = {"retention.history": "0s", "gc.interval": "10s", "metrics.census": "false"}
 ROUNDS = 5
+METRIC = "cosine_distance"
 
 
 @dataclass(frozen=True)
@@ -48,9 +49,19 @@ class Bench:
 
 def add(server: Server, rows: Rows, places: range) -> None:
     """Loads rows, and waits for the merges and indexes that they make due."""
-    server.client.reconnect()
-    stream_in_bulk(server.client, rows.batches(places), len(places), "cosine_distance")
+    send(server, rows, places)
     settle(server)
+
+
+def send(server: Server, rows: Rows, places: range) -> None:
+    """Loads rows in bulk. Their vectors are stored in the type that the set has."""
+    server.client.reconnect()
+    if places.start == 0:
+        vector = {"type": f"[{rows.vectors.shape[1]}]f{8 * rows.vectors.itemsize}", "ann": True}
+        first_row = {"id": 0, "vector": rows.vectors[0].tolist()}
+        body = {"upsert_rows": [first_row], "schema": {"vector": vector}, "distance_metric": METRIC}
+        server.client.ask("POST", NAMESPACE, json.dumps(body))
+    stream_in_bulk(server.client, rows.batches(places), len(places), METRIC)
 
 
 def settle(server: Server) -> None:

@@ -5,13 +5,12 @@ import tempfile
 
 from application.goals import HEAD, cells
 from vectors.datasets import K
-from vectors.loading import stream_in_bulk
 from vectors.processes import finish_index, wait_until
 from vectors.report import table
 from vectors.server import NAMESPACE, Server, bodies
 
 from . import goals
-from .bench import Bench
+from .bench import Bench, send
 
 # Longer than an indexer waits for the segments to stop changing.
 PATIENCE_SECONDS = 10
@@ -23,7 +22,7 @@ def measure(bench: Bench) -> str:
         roles = ("query", "indexer", "indexer")
         server, *indexers = (stack.enter_context(bench.serve(store, {"fleet.role": role})) for role in roles)
         wait_until(lambda: len(server.client.ask("GET", "/v1/admin/replication")["replicas"]) == len(roles))
-        stream_in_bulk(server.client, rows.batches(range(len(rows))), len(rows), "cosine_distance")
+        send(server, rows, range(len(rows)))
         wait_for_indexers(server, indexers, bodies(rows.queries, K))
         seconds = sorted(indexer.cpu_seconds() for indexer in indexers)
     share = seconds[-1] / sum(seconds)

@@ -56,7 +56,8 @@ def measure(bench: Bench) -> str:
 
 
 def delete_topics(server: Server, rows: Rows) -> str:
-    """Deletes the topics that most queries are about, and asks those queries."""
+    """Deletes the topics that most queries are about, and asks those queries. They are few, so deleted rows join them."""
+    random = np.random.default_rng(rows.seed)
     query_topics, lines = rows.topics_of(rows.queries), []
     order = np.argsort(-np.bincount(query_topics, minlength=len(rows.centres)))
     shares = np.cumsum(np.bincount(rows.topics, minlength=len(order))[order]) / len(rows)
@@ -69,11 +70,12 @@ def delete_topics(server: Server, rows: Rows) -> str:
         while server.client.ask("POST", NAMESPACE, body).get("rows_remaining"):
             pass
         settle(server)
-        nearest = Nearest(rows, rows.queries[np.isin(query_topics, topics)])
-        queries = nearest.add(range(len(rows)), ~np.isin(rows.topics, topics))
+        own, is_deleted = rows.queries[np.isin(query_topics, topics)], np.isin(rows.topics, topics)
+        places = np.sort(random.choice(np.flatnonzero(is_deleted), len(rows.queries) - len(own)))
+        queries = Nearest(rows, np.vstack([own, rows.vectors[places]])).add(range(len(rows)), ~is_deleted)
         warm_up(server, queries)
-        cpu, recall = ask(server, queries)
-        lines.append(
-            [str(count), f"{shares[count - 1]:.0%}", str(len(queries)), f"{1e6 * cpu:,.0f}", goals.recall_cell(recall)]
-        )
-    return table(["deleted topics", "of the rows", "queries about them", "query, us", "recall@10"], lines, 1)
+        (cpu, recall), (_, own_recall) = ask(server, queries), ask(server, queries[: len(own)])
+        figures = [f"{1e6 * cpu:,.0f}", goals.recall_cell(recall), str(len(own)), goals.recall_cell(own_recall)]
+        lines.append([str(count), f"{shares[count - 1]:.0%}", *figures])
+    head = ["deleted topics", "of the rows", "query, us", "recall@10", "the set's own queries", "their recall"]
+    return table(head, lines, 1)
