@@ -1,5 +1,5 @@
 //! Vector searches, on one node and in shards, beside a node that builds, appends to or moves a vector index and is killed, and beside writes,
-//! branches, restores and garbage collection.
+//! branches, restores, changes of the tenant attribute and garbage collection.
 //!
 //! Only the keeper changes documents, one call at a time, so the expected contents are exact.
 
@@ -12,10 +12,10 @@ use elacsym_engine::query::reply::{Dist, Reply};
 use elacsym_engine::query::request::{Query, QueryRequest, RankBy};
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::StoreKind;
-use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
 use elacsym_engine::types::filter::{CompareOp, Filter};
 use elacsym_engine::types::role::ServerRole;
-use elacsym_engine::types::{DistanceMetric, DocId, NamespaceName};
+use elacsym_engine::types::{AttributeType, DistanceMetric, DocId, NamespaceName, ScalarType};
 use harness::network::{DISCOVERY_MS, Network};
 use harness::node::{Node, NodeOptions};
 use harness::seeds::{Outcome, in_virtual_time};
@@ -29,7 +29,8 @@ use crate::branches::{Verdict, must, options};
 pub(crate) const ROW: &str = "row returned";
 pub(crate) const NEAREST_ROW: &str = "row among the nearest";
 /// Events that must occur in a default run.
-pub(crate) const EVENTS: [&str; 9] = [
+pub(crate) const EVENTS: [&str; 10] = [
+    "codes of a tenant searched",
     "task of a tree run",
     "vector index searched",
     "rows appended to a vector index",
@@ -45,6 +46,10 @@ const ROUNDS: u64 = 8;
 const IDS: u64 = 48;
 /// Time for all delayed requests to arrive, and for background builds to end, milliseconds.
 const SETTLE_MS: u64 = 120_000;
+/// With so many dimensions, a segment of 32 rows has codes.
+const PADDED_DIMS: usize = 4_096;
+/// The attributes that may be the tenant's. Each holds the version modulo its number.
+const TENANTS: [(&str, i64); 2] = [("owner", 2), ("team", 3)];
 const SNAPSHOT: &str = "first";
 const INDEX_FILE: &str = "create .vix";
 const SLOT: &str = "create /wal/";
@@ -68,6 +73,7 @@ struct Simulation {
     store: Arc<Store>,
     options: NodeOptions,
     partition_rows: u64,
+    dims: usize,
     /// The node that is never killed.
     keeper: Arc<Node>,
     expected: BTreeMap<NamespaceName, Documents>,
@@ -100,10 +106,25 @@ fn vector_of(version: i64) -> [f64; 3] {
     [11, 13, 17].map(|modulus| (version % modulus) as f64)
 }
 
-fn raw_vector(version: i64) -> RawValue {
+fn raw_vector(version: i64, dims: usize) -> RawValue {
+    let mut values = vector_of(version).to_vec();
+    values.resize(dims, 0.0);
     RawValue::Numbers {
-        values: vector_of(version).to_vec(),
+        values,
         integers: false,
+    }
+}
+
+fn schema_with_tenant(tenant: &str) -> SchemaSpec {
+    let spec = |name| AttributeSpec {
+        tenant: Some(name == tenant),
+        ..AttributeSpec::plain(AttributeType::Scalar(ScalarType::Int))
+    };
+    SchemaSpec {
+        attributes: TENANTS
+            .map(|(name, _)| (name.to_owned(), spec(name)))
+            .into(),
+        ..SchemaSpec::default()
     }
 }
 
@@ -135,6 +156,7 @@ pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
             store,
             options,
             partition_rows,
+            dims: if seed % 4 == 1 { PADDED_DIMS } else { 3 },
             expected: BTreeMap::new(),
             snapshots: BTreeMap::new(),
         };
@@ -178,6 +200,9 @@ impl Simulation {
             distance_metric: Some(DistanceMetric::EuclideanSquared),
             ..WriteBatch::default()
         };
+        if self.dims == PADDED_DIMS && (n_rows == IDS || self.below(4) == 0) {
+            batch.schema = Some(schema_with_tenant(TENANTS[self.below(2) as usize].0));
+        }
         let documents = self.expected.entry(name.clone()).or_default();
         for position in 0..n_rows + n_deletes {
             let id = (first + position) % IDS;
@@ -188,12 +213,16 @@ impl Simulation {
             }
             let version = self.world.choose(|random| random.below(1_000)) as i64;
             documents.insert(id, version);
+            let mut attributes = vec![
+                ("vector".into(), raw_vector(version, self.dims)),
+                ("version".into(), RawValue::Int(version)),
+            ];
+            attributes.extend(
+                TENANTS.map(|(name, modulus)| (name.into(), RawValue::Int(version % modulus))),
+            );
             batch.upserts.push(Document {
                 id: RawValue::Uint(id),
-                attributes: vec![
-                    ("vector".into(), raw_vector(version)),
-                    ("version".into(), RawValue::Int(version)),
-                ],
+                attributes,
             });
         }
         must("write", self.keeper.engine.write(name, batch, None).await)?;
@@ -342,15 +371,17 @@ impl Simulation {
         let search = self.draw_search(name);
         let reply = must("search", engine.query_one(name, search.query.clone()).await)?;
         self.check(&search, &reply)?;
-        if search.query.filter.is_none() {
-            let request = QueryRequest {
-                explain: true,
-                ..search.query.into()
-            };
-            let plans = must("explain", engine.query(name, &request).await)?.found;
-            if format!("{plans:?}").contains("leaves are probed") {
-                self.world.count("vector index searched");
-            }
+        let request = QueryRequest {
+            explain: true,
+            ..search.query.into()
+        };
+        let plans = must("explain", engine.query(name, &request).await)?.found;
+        let plans = format!("{plans:?}");
+        if plans.contains("leaves are probed") {
+            self.world.count("vector index searched");
+        }
+        if plans.contains("tenants: ") && !plans.contains("tenants: 0 ") {
+            self.world.count("codes of a tenant searched");
         }
         Ok(())
     }
@@ -360,17 +391,25 @@ impl Simulation {
         let min_version = self.world.choose(|random| random.pick(&[0, 0, 400, 950]));
         let rank_by = RankBy::Vector {
             attribute: "vector".to_owned(),
-            vector: raw_vector(target),
+            vector: raw_vector(target, self.dims),
             exact: false,
         };
-        let filter = (min_version > 0).then(|| Filter::Compare {
-            attribute: "version".to_owned(),
-            op: CompareOp::Gte,
-            value: RawValue::Int(min_version),
-        });
+        let has_tenant = self.dims == PADDED_DIMS && self.below(4) > 0;
+        let tenant = has_tenant.then(|| TENANTS[self.below(2) as usize]);
+        let compare = |attribute: &str, op, value| Filter::Compare {
+            attribute: attribute.to_owned(),
+            op,
+            value: RawValue::Int(value),
+        };
+        let by_version = (min_version > 0).then(|| compare("version", CompareOp::Gte, min_version));
+        let by_tenant = tenant.map(|(name, _)| compare(name, CompareOp::Eq, 1));
+        let filter = by_version
+            .into_iter()
+            .chain(by_tenant)
+            .reduce(|a, b| Filter::And(vec![a, b]));
         let mut distances = BTreeMap::new();
         for (id, version) in &self.expected[name] {
-            if *version >= min_version {
+            if *version >= min_version && tenant.is_none_or(|(_, modulus)| version % modulus == 1) {
                 let components = vector_of(*version).into_iter().zip(vector_of(target));
                 distances.insert(*id, components.map(|(a, b)| (a - b) * (a - b)).sum::<f64>());
             }
