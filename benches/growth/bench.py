@@ -16,8 +16,8 @@ from vectors.server import ADMIN, NAMESPACE, Server, bodies
 
 from .rows import Rows
 
-# Replaced files would else fill the disk.
-SETTINGS = {"retention.history": "0s", "gc.interval": "10s", "metrics.census": "false"}
+# Replaced files would else fill the disk, and two servers with the default cache the memory. This one holds the leaves.
+SETTINGS = {"retention.history": "0s", "gc.interval": "10s", "metrics.census": "false", "cache.memory": "5GiB"}
 ROUNDS = 5
 METRIC = "cosine_distance"
 

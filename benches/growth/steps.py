@@ -1,6 +1,7 @@
 """A namespace that grows from half of the rows to all in twentieths, and then loses whole topics."""
 
 import json
+import sys
 import tempfile
 
 import numpy as np
@@ -44,6 +45,7 @@ def measure(bench: Bench) -> str:
             lines.append(
                 [f"{places.stop:,}", *figures, goals.recall_cell(recall), *cells(goals.STEP_QUERY, [over_fresh])]
             )
+            print(*lines[-1], sep=" | ", file=sys.stderr, flush=True)
         deleted = delete_topics(server, rows)
     head = ["rows", "x load", "read / new vectors", "query, us", "x fresh", "recall@10", *HEAD]
     cpu, read = np.mean(costs[1:], axis=0).tolist()
@@ -77,5 +79,6 @@ def delete_topics(server: Server, rows: Rows) -> str:
         (cpu, recall), (_, own_recall) = ask(server, queries), ask(server, queries[: len(own)])
         figures = [f"{1e6 * cpu:,.0f}", goals.recall_cell(recall), str(len(own)), goals.recall_cell(own_recall)]
         lines.append([str(count), f"{shares[count - 1]:.0%}", *figures])
+        print(*lines[-1], sep=" | ", file=sys.stderr, flush=True)
     head = ["deleted topics", "of the rows", "query, us", "recall@10", "the set's own queries", "their recall"]
     return table(head, lines, 1)
