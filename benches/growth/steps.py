@@ -58,7 +58,7 @@ def measure(bench: Bench) -> str:
 
 
 def delete_topics(server: Server, rows: Rows) -> str:
-    """Deletes the topics that most queries are about, and asks those queries. They are few, so deleted rows join them."""
+    """Deletes the topics that most queries are about. Asks those queries and, since they are few, deleted rows."""
     random = np.random.default_rng(rows.seed)
     query_topics, lines = rows.topics_of(rows.queries), []
     order = np.argsort(-np.bincount(query_topics, minlength=len(rows.centres)))
