@@ -11,11 +11,11 @@ mod texts;
 
 use std::sync::Arc;
 
+use tokio::sync::SetOnce;
+
 use self::part::add_work;
 use super::index_fallback::UnreadableIndexes;
 use super::warmup::WarmupQueue;
-use tokio::sync::SetOnce;
-
 use crate::ThreadSafe;
 use crate::filter::RowMask;
 use crate::index::tenants::Tenants;
