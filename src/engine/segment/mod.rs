@@ -32,8 +32,8 @@ pub use resident_vectors::ResidentVectors;
 pub use select::FilterResult;
 pub use text::{TermTest, TextQuery, is_indexed_token_leaf};
 pub use vector_index::{
-    Addresses, IndexStorage, IndexedSegment, Leaves, MemberRows, OpenVectorIndex, REMOTE_GAP_BYTES,
-    ResidentLeaves, VectorIndexReader,
+    Addresses, IndexStorage, IndexedSegment, Leaves, MemberRows, OpenVectorIndex, ResidentLeaves,
+    VectorIndexReader, leaf_gap_bytes,
 };
 pub use vectors::{RowVectors, VECTOR_WINDOW_BYTES, VectorPiece};
 pub use warm::SegmentFile;

@@ -70,6 +70,20 @@ pub(super) fn earliest_stop(ranks: &[u32], n_probed: usize, patience: f32) -> us
     }
 }
 
+/// The round end from `n_probed` on at which a search would stop if it found no better rows, given the ranks of its best ones.
+pub(super) fn least_probes(ranks: &[u32], n_probed: usize, patience: f32) -> usize {
+    let goes_on = |end: usize| {
+        // Without rows, none is late.
+        let late_share = count_late(ranks, end) as f32 / ranks.len().max(1) as f32;
+        patience > max_patience(end, late_share, late_share)
+    };
+    let mut end = n_probed;
+    while end < u32::MAX as usize && goes_on(end) {
+        end = next_round_end(end);
+    }
+    end
+}
+
 /// The share of late rows, from the ranks of the leaves in which the best rows were first seen. It is 1 without rows.
 pub(super) fn late_share(ranks: &[u32], n_probed: usize) -> f32 {
     share(count_late(ranks, n_probed), ranks.len() as u32)
@@ -203,6 +217,17 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn forecast_is_exact_once_the_best_rows_are_found(
+            ranks in prop::collection::vec(0..50_u32, 1..=witnesses(CALIBRATED_K)),
+            patience in 50.0..400.0_f32,
+        ) {
+            let ends = round_ends(&ranks, patience, next_round_end);
+            for n_probed in ends.iter().filter(|end| **end >= 50) {
+                prop_assert_eq!(Some(&least_probes(&ranks, *n_probed, patience)), ends.last());
+            }
+        }
+
         #[test]
         fn merged_rounds_stop_where_single_ones_do_and_stay_bounded(
             ranks in prop::collection::vec(prop_oneof![0..8_u32, 0..100_u32, 0..3_000_u32], 1..120),

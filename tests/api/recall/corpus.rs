@@ -1,6 +1,6 @@
 //! Vectors in topics, and the recall of queries among them.
 
-use elacsym::types::DistanceMetric::EuclideanSquared;
+use elacsym::types::DistanceMetric;
 use elacsym::vector::{PreparedQuery, TopK};
 use serde_json::{Value, json};
 
@@ -13,6 +13,7 @@ pub(super) const TOPICS: usize = 60;
 /// A namespace whose vectors lie in topics: each a Gaussian centre, plus directions of its own, plus noise.
 pub(super) struct Corpus {
     pub(super) rig: Rig,
+    pub(super) metric: DistanceMetric,
     rng: Normal,
     /// For each topic, its centre and then its directions.
     shapes: Vec<Vec<Vec<f64>>>,
@@ -28,6 +29,7 @@ impl Corpus {
         Self {
             shapes: (0..TOPICS).map(shape).collect(),
             rig,
+            metric: DistanceMetric::EuclideanSquared,
             rng,
             noise,
             rows: Vec::new(),
@@ -55,7 +57,7 @@ impl Corpus {
             let row = |(id, (topic, vector)): (usize, &(usize, Vec<f32>))| json!({"id": id, "topic": topic, "tenant": topic % 15, "vector": base64(vector)});
             let rows: Value = (self.rows.len()..).zip(batch).map(row).collect();
             self.rig
-                .write(json!({"upsert_rows": rows, "distance_metric": "euclidean_squared"}))
+                .write(json!({"upsert_rows": rows, "distance_metric": self.metric}))
                 .await;
             self.rows.extend_from_slice(batch);
         }
@@ -67,15 +69,12 @@ impl Corpus {
         &mut self,
         topics: impl Iterator<Item = usize>,
         is_match: impl Fn(usize) -> bool,
-        ask: impl AsyncFn(&Rig, Value) -> Value,
+        mut ask: impl AsyncFnMut(&Rig, Value) -> Value,
     ) -> f64 {
         let (mut n_found, mut n_wanted) = (0_u32, 0_u32);
         for topic in topics {
             let vector = self.draw(topic);
-            let (exact, mut nearest) = (
-                PreparedQuery::new(EuclideanSquared, &vector),
-                TopK::new(TOP_K),
-            );
+            let (exact, mut nearest) = (PreparedQuery::new(self.metric, &vector), TopK::new(TOP_K));
             for (id, (_, row)) in (0..).zip(&self.rows).filter(|(_, row)| is_match(row.0)) {
                 nearest.push(exact.finite_distance(row), id);
             }

@@ -1,11 +1,10 @@
 //! The counts of `benches/run growth`, at a small size: the reads of an index that grows, and of a first query with a filter.
 
-use std::cell::Cell;
 use std::sync::Arc;
 
 use elacsym::store::Bucket;
 use elacsym::store::object::ObjectBucket;
-use elacsym::types::NamespaceName;
+use elacsym::types::{DistanceMetric, NamespaceName};
 use serde_json::{Value, json};
 
 use super::corpus::{Corpus, TOPICS};
@@ -70,7 +69,8 @@ async fn double_in_twentieths(partition_rows: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn first_query_of_a_tree_takes_one_more_round_trip_than_that_of_a_whole_index() {
+async fn first_query_of_a_tree_reads_few_bytes_in_at_most_seven_round_trips() {
+    const QUERIES: usize = 24;
     let mut costs = Vec::new();
     for partition_rows in [1 << 20, 2_000] {
         let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
@@ -78,52 +78,69 @@ async fn first_query_of_a_tree_takes_one_more_round_trip_than_that_of_a_whole_in
             options.compaction.enabled = false;
             options.vector_index.partition_rows = partition_rows;
         });
-        let (mut corpus, cost) = (Corpus::new(rig, DIMS, 12, 0.1), Cell::new((0, 0)));
+        let mut corpus = Corpus::new(rig, DIMS, 12, 0.1);
         corpus.add((0..20_000).map(|row| row % TOPICS)).await;
         settle(&corpus.rig).await;
+        let (mut max_round_trips, mut total_bytes) = (0, 0);
         let first_query = async |_: &Rig, query: Value| {
             let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
             let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
-            let (round_trips, n_bytes) = cost.get();
-            cost.set((
-                round_trips.max(count("round_trips")),
-                n_bytes + count("store_bytes"),
-            ));
+            max_round_trips = count("round_trips").max(max_round_trips);
+            total_bytes += count("store_bytes");
             answer
         };
-        assert!(corpus.recall(0..24, |_| true, first_query).await >= RECALL_MIN);
-        costs.push(cost.get());
+        assert!(corpus.recall(0..QUERIES, |_| true, first_query).await >= RECALL_MIN);
+        costs.push((max_round_trips, total_bytes / QUERIES as u64));
     }
-    assert_eq!([costs[0].0, costs[1].0], [4, 5]);
-    assert!(costs[1].1 <= costs[0].1 * 5 / 4, "bytes: {costs:?}");
+    let [(whole_trips, whole_bytes), (tree_trips, tree_bytes)] = costs[..] else {
+        unreachable!()
+    };
+    println!("{costs:?}");
+    assert!(whole_trips == 4 && tree_trips <= 7, "{costs:?}");
+    assert!(
+        tree_bytes <= (whole_bytes * 5 / 4).min(3 << 20),
+        "{costs:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn first_query_with_a_filter_takes_few_round_trips_wherever_its_matches_lie() {
+    // Under cosine, a scan corrects its estimates.
+    for metric in [DistanceMetric::EuclideanSquared, DistanceMetric::Cosine] {
+        first_queries_with_filters(metric).await;
+    }
+}
+
+async fn first_queries_with_filters(metric: DistanceMetric) {
     const ROWS: usize = 30_000;
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     let rig = Rig::on(Arc::clone(&bucket), |options| {
         options.compaction.enabled = false
     });
     let mut corpus = Corpus::new(rig, DIMS, 12, 0.1);
+    corpus.metric = metric;
     corpus.add((0..ROWS).map(|row| row * TOPICS / ROWS)).await;
     settle(&corpus.rig).await;
     // From a sixtieth of the rows, which no index is probed for, to a tenth.
     for n_topics in [1, 3, 6] {
-        let worst = Cell::new([0; 3]);
+        let mut worst = [0; 3];
         let first_query = async |_: &Rig, mut query: Value| {
             query["filters"] = json!(["topic", "Lt", n_topics]);
             let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
             let counts = ["round_trips", "store_gets", "store_bytes"]
                 .map(|name| answer["performance"][name].as_u64().expect("a number"));
-            worst.set(std::array::from_fn(|at| counts[at].max(worst.get()[at])));
+            worst = std::array::from_fn(|at| counts[at].max(worst[at]));
             answer
         };
         let recall = corpus
-            .recall(0..24, |topic| topic < n_topics, first_query)
+            .recall(
+                (0..96).map(|query| query % TOPICS),
+                |topic| topic < n_topics,
+                first_query,
+            )
             .await;
-        let [round_trips, requests, bytes] = worst.get();
-        let case = format!("{n_topics} topics: {:?}, recall {recall:.3}", worst.get());
+        let [round_trips, requests, bytes] = worst;
+        let case = format!("{metric:?}, {n_topics} topics: {worst:?}, recall {recall:.3}");
         println!("{case}");
         assert!(
             round_trips <= 5 && requests <= 30 && bytes <= 4 << 20,

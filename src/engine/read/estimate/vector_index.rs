@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::trace::Stage;
 use crate::lsm::RowNumbers;
-use crate::read::vector::leaves::{read_ahead_bytes_max, read_ahead_leaves};
 use crate::read::vector::plan::IndexProbe;
-use crate::segment::{REMOTE_GAP_BYTES, VectorIndexReader};
+use crate::read::vector::read_ahead::{read_ahead_bytes_max, read_ahead_leaves};
+use crate::segment::{VectorIndexReader, leaf_gap_bytes};
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
 /// Rows per leaf, and the leaves that hold each row, as long as the directory is unread.
@@ -71,7 +71,8 @@ impl IndexReads {
         };
         let all_bytes: u64 = index.leaves.iter().map(|file| file.bytes).sum();
         let leaf_bytes = (all_bytes as f64 / n_leaves).max(1.0);
-        let n_wanted = if self.is_remote {
+        // A tree reads ahead by the search's own progress, so about what it probes.
+        let n_wanted = if self.is_remote && index.tree.is_none() {
             let n_read_ahead = read_ahead_leaves(n_probes.ceil() as usize) as f64;
             n_read_ahead
                 .min(read_ahead_bytes_max(probe) as f64 / leaf_bytes)
@@ -81,7 +82,7 @@ impl IndexReads {
         };
         let n_read = absent_share * n_wanted.min(n_leaves);
         if n_read >= 1.0 {
-            let gap_bytes = if self.is_remote { REMOTE_GAP_BYTES } else { 0 };
+            let gap_bytes = leaf_gap_bytes(index, self.is_remote);
             // A leaf starts a request unless another one within the gap before it is read too.
             let first_share = (1.0 - n_read / n_leaves).powf(1.0 + gap_bytes as f64 / leaf_bytes);
             let n_requests = n_read * first_share / LEAVES_PER_REQUEST;

@@ -5,10 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::{join_all, try_join_all};
+use futures::future::{join_all, try_join, try_join_all};
 
 use super::inputs::NearestQuery;
 use super::plan::IndexProbe;
+use super::read_ahead::{ReadAhead, read_ahead_bytes_max};
 use super::rerank::rerank;
 use super::shared_leaves;
 use crate::error::Result;
@@ -25,22 +26,8 @@ use crate::store::cache::{Admission, BlockCache};
 use crate::telemetry::Span;
 use crate::vector::leaves::{JointSearch, Step};
 
-/// Maximum bytes of leaves that are read ahead at a time in the only index of a search.
-const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
-
 /// Nearly every search probes a typical one's leaves divided by this.
 const CERTAIN_PROBES_DIVISOR: usize = 8;
-
-/// The leaves that a round trip to the store fetches, given the probes of a typical search, or those so far if they are more. Most
-/// searches then need no second one.
-pub(in crate::read) fn read_ahead_leaves(n_probes: usize) -> usize {
-    n_probes + n_probes.div_ceil(2)
-}
-
-/// Maximum bytes of an index's leaves that are read ahead at a time.
-pub(in crate::read) fn read_ahead_bytes_max(probe: &IndexProbe) -> u64 {
-    (READ_AHEAD_BYTES_MAX as f64 * probe.depth) as u64
-}
 
 /// A search in progress.
 struct LeafScan {
@@ -60,8 +47,7 @@ struct ScannedIndex {
     addresses: Arc<Addresses>,
     /// The matching rows of each member; `None` for a pruned one.
     filters: Vec<Option<MemberFilter>>,
-    typical_probes: usize,
-    read_ahead_bytes_max: u64,
+    read_ahead: ReadAhead,
     scanned_bytes: u64,
     /// Bytes of the leaves that were in memory.
     memory_hit_bytes: u64,
@@ -246,17 +232,21 @@ pub(super) async fn prefetch(
     let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
     let mut reads = Vec::new();
     for (position, (index, leaves, probe)) in probed.into_iter().enumerate() {
-        let n_probes = probe.typical_probes(leaves.directory(), miss_rate);
-        let pages = search.upcoming_pages(position, read_ahead_leaves(n_probes));
+        let read_ahead = ReadAhead::new(leaves.directory(), probe, miss_rate);
+        let pages = read_ahead.pages(&mut search, position, 0);
         if index.reader.load_pages(leaves, pages).await.is_err()
             || is_shared(index, &source.cache, nearest)
         {
             continue;
         }
-        let certain_leaves = search.upcoming(position, n_probes.div_ceil(CERTAIN_PROBES_DIVISOR));
+        let certain_leaves = search.upcoming(
+            position,
+            read_ahead.typical_probes.div_ceil(CERTAIN_PROBES_DIVISOR),
+        );
         if leaves.is_remote() && is_any_absent(leaves, &certain_leaves) {
-            let upcoming_leaves = search.upcoming(position, read_ahead_leaves(n_probes));
-            let remote_leaves = to_read_ahead(leaves, upcoming_leaves, read_ahead_bytes_max(probe));
+            let n_ahead = read_ahead.leaves(&search, position, 0);
+            let upcoming_leaves = search.upcoming(position, n_ahead);
+            let remote_leaves = to_read_ahead(leaves, upcoming_leaves, read_ahead.max_bytes);
             reads.push(leaves.read(remote_leaves, Admission::Keep));
         }
     }
@@ -336,10 +326,7 @@ impl LeafScan {
         let mut loads = Vec::new();
         for (position, (index, mut groups)) in self.indexes.iter().zip(missing_groups).enumerate() {
             if index.leaves.is_remote() && !groups.is_empty() {
-                groups.extend(
-                    self.search
-                        .upcoming_pages(position, index.n_ahead(&self.search, position, 0)),
-                );
+                groups.extend(index.read_ahead.pages(&mut self.search, position, 0));
             }
             loads.push(index.reader.load_pages(&index.leaves, groups));
         }
@@ -355,16 +342,19 @@ impl LeafScan {
         let mut reads = Vec::new();
         for (position, (index, missing)) in self.indexes.iter_mut().zip(missing_leaves).enumerate()
         {
-            let mut leaves = missing.leaves;
+            let (mut leaves, mut pages) = (missing.leaves, Vec::new());
             if (index.is_shared || index.leaves.is_remote())
                 && is_any_absent(&index.leaves, &leaves)
             {
                 leaves.extend(index.leaves_ahead(&mut self.search, position, missing.n_before));
                 leaves.sort_unstable();
                 leaves.dedup();
+                pages = index
+                    .read_ahead
+                    .pages(&mut self.search, position, missing.n_before);
             }
             if !leaves.is_empty() {
-                reads.push(index.read(leaves, spread));
+                reads.push(index.read(leaves, pages, spread));
             }
         }
         try_join_all(reads).await.map(drop)
@@ -391,8 +381,7 @@ impl ScannedIndex {
             pending_leaves: BTreeMap::new(),
             addresses: Arc::clone(&index.addresses),
             filters,
-            typical_probes: probe.typical_probes(leaves.directory(), miss_rate),
-            read_ahead_bytes_max: read_ahead_bytes_max(probe),
+            read_ahead: ReadAhead::new(leaves.directory(), probe, miss_rate),
             scanned_bytes: 0,
             memory_hit_bytes: 0,
         }
@@ -442,12 +431,6 @@ impl ScannedIndex {
         self.scanned_bytes += round_bytes;
     }
 
-    /// The number of leaves to read ahead, if so many of the round are at hand.
-    fn n_ahead(&self, search: &JointSearch, position: usize, n_before_missing: usize) -> usize {
-        let n_at_hand = search.work(position).clusters as usize + n_before_missing;
-        read_ahead_leaves(self.typical_probes.max(n_at_hand))
-    }
-
     /// The leaves to fetch in a round trip that is made anyway.
     fn leaves_ahead(
         &self,
@@ -455,19 +438,29 @@ impl ScannedIndex {
         position: usize,
         n_before_missing: usize,
     ) -> Vec<u32> {
-        let n_ahead = self.n_ahead(search, position, n_before_missing);
+        let n_ahead = self.read_ahead.leaves(search, position, n_before_missing);
         let mut upcoming_leaves = search.upcoming(position, n_before_missing + n_ahead);
         upcoming_leaves.retain(|leaf| !self.pending_leaves.contains_key(leaf));
-        to_read_ahead(&self.leaves, upcoming_leaves, self.read_ahead_bytes_max)
+        to_read_ahead(&self.leaves, upcoming_leaves, self.read_ahead.max_bytes)
     }
 
-    async fn read(&mut self, leaves: Vec<u32>, spread: Option<&Spread>) -> Result<()> {
-        let leaf_bytes = match spread.filter(|_| self.is_shared) {
-            Some(spread) => {
-                shared_leaves::read(spread, self.reader.index(), &self.leaves, leaves).await?
+    /// Reads leaves, and meanwhile the pages of some groups.
+    async fn read(
+        &mut self,
+        leaves: Vec<u32>,
+        groups: Vec<u32>,
+        spread: Option<&Spread>,
+    ) -> Result<()> {
+        let read_leaves = async {
+            match spread.filter(|_| self.is_shared) {
+                Some(spread) => {
+                    shared_leaves::read(spread, self.reader.index(), &self.leaves, leaves).await
+                }
+                None => self.leaves.read(leaves, Admission::Keep).await,
             }
-            None => self.leaves.read(leaves, Admission::Keep).await?,
         };
+        let (leaf_bytes, ()) =
+            try_join(read_leaves, self.reader.load_pages(&self.leaves, groups)).await?;
         self.pending_leaves.extend(leaf_bytes);
         Ok(())
     }

@@ -9,6 +9,7 @@ mod filter;
 pub(super) mod inputs;
 pub(super) mod leaves;
 pub(super) mod plan;
+pub(super) mod read_ahead;
 pub(super) mod rerank;
 pub(super) mod search;
 mod segments;

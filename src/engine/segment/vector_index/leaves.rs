@@ -17,8 +17,10 @@ use crate::store::cache::{Admission, BlockCache, CachedFile, SummedPiece};
 use crate::types::{DistanceMetric, ObjectRef};
 use crate::vector::leaves::{LeafIndex, Tree};
 
-/// Leaves at most this far apart share a request to a remote store.
-pub const REMOTE_GAP_BYTES: u64 = 48 << 10;
+/// Leaves of a whole index that are at most this far apart share a request to a remote store.
+const REMOTE_GAP_BYTES: u64 = 48 << 10;
+/// The same in a tree. A search reads few of its leaves, so a wider gap adds a tenth to their bytes and saves few requests.
+const TREE_GAP_BYTES: u64 = 8 << 10;
 /// Bytes per read, and reads in flight, when all leaves are read; few, to leave permits for queries.
 const RUN_BYTES: u64 = 4 << 20;
 const RUN_CONCURRENCY: usize = 4;
@@ -48,6 +50,7 @@ enum Directory {
 pub(super) struct LeafFiles {
     cache: Arc<BlockCache>,
     is_remote: bool,
+    gap_bytes: u64,
     files: Vec<CachedFile>,
 }
 
@@ -63,6 +66,15 @@ impl ResidentLeaves {
     }
 }
 
+/// The distance up to which leaves of an index share a request.
+pub fn leaf_gap_bytes(index: &VectorIndex, is_remote: bool) -> u64 {
+    match (is_remote, &index.tree) {
+        (false, _) => 0,
+        (true, None) => REMOTE_GAP_BYTES,
+        (true, Some(_)) => TREE_GAP_BYTES,
+    }
+}
+
 fn cached_file(cache: &BlockCache, file: &ObjectRef) -> CachedFile {
     CachedFile {
         path: file.path.as_str().into(),
@@ -75,9 +87,11 @@ fn cached_file(cache: &BlockCache, file: &ObjectRef) -> CachedFile {
 
 impl LeafFiles {
     pub(super) fn new(cache: &Arc<BlockCache>, store_kind: StoreKind, index: &VectorIndex) -> Self {
+        let is_remote = store_kind == StoreKind::Http;
         Self {
             cache: Arc::clone(cache),
-            is_remote: store_kind == StoreKind::Http,
+            is_remote,
+            gap_bytes: leaf_gap_bytes(index, is_remote),
             files: index
                 .leaves
                 .iter()
@@ -109,10 +123,9 @@ impl LeafFiles {
             checksum: location.checksum,
         };
         let pieces: Vec<SummedPiece> = leaves.iter().map(piece).collect();
-        let gap_bytes = if self.is_remote { REMOTE_GAP_BYTES } else { 0 };
         let file = &self.files[leaves[0].file];
         self.cache
-            .read_summed(file, &pieces, gap_bytes, admission)
+            .read_summed(file, &pieces, self.gap_bytes, admission)
             .await
     }
 }

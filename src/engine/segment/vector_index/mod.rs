@@ -26,7 +26,7 @@ use crate::store::{Bucket, StoreKind, read_verified};
 use crate::types::{AttrId, AttributeType, DistanceMetric, ObjectRef};
 
 pub use self::addresses::{Addresses, MemberRows};
-pub use self::leaves::{Leaves, REMOTE_GAP_BYTES, ResidentLeaves};
+pub use self::leaves::{Leaves, ResidentLeaves, leaf_gap_bytes};
 
 /// The most bytes of leaves that another server may ask for at once.
 const LOCATED_BYTES_MAX: u64 = 64 << 20;

@@ -163,6 +163,20 @@ impl JointSearch {
         indexes.map(round_end).collect()
     }
 
+    /// The number of leaves that the search would probe in an index if it found no better rows. Until it has `k` rows, this rests on
+    /// `neighbours`: the expected number of rows up to the k-th nearest match.
+    pub fn least_probes(&self, index: usize, neighbours: f64) -> usize {
+        let (scan, shortlist) = (&self.scans[index], &self.shortlist);
+        let threshold = shortlist.threshold();
+        let factor = match threshold.is_finite() {
+            true => stop::neighbour_factor(shortlist.neighbours())
+                .max(stop::far_factor(threshold, scan.nearby_spread())),
+            false => stop::neighbour_factor(neighbours as f32),
+        };
+        let ranks = shortlist.witness_ranks(self.scans.len());
+        stop::least_probes(&ranks[index], scan.n_scanned, scan.patience * factor)
+    }
+
     /// The next `count` leaves that the search would probe in an index, beginning with those of the current round. There are
     /// fewer while pages are missing.
     pub fn upcoming(&mut self, index: usize, count: usize) -> Vec<u32> {
