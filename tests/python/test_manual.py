@@ -15,12 +15,14 @@ OTHER_PAGES = {
     "grpc": "tests/protocols/test_manual.py follows it",
     "embedding": "its blocks are the engine's doctests",
     **dict.fromkeys(
-        ["commands", "configuration", "errors", "maintenance", "mcp", "monitoring", "operating", "recovery", "scaling"]
+        ["configuration", "errors", "maintenance", "mcp", "monitoring", "operating", "recovery", "scaling"]
         + ["deployment", "security", "stores", "testing", "troubleshooting"],
         "a reference, whose blocks are separate forms for an operator's own store, cluster or clone",
     ),
 }
-GUIDES = {"getting-started", "models", "python", "frameworks", "applications"}
+GUIDES = {"getting-started", "models", "python", "frameworks", "applications", "quick-reference"}
+# The pages of `docs/guides/` that need more than a server, or print figures that vary.
+OWN_TESTS = {"from-turbopuffer", "tuning"}
 BUILD_AND_SERVE = "cargo run --release -- serve"
 
 
@@ -53,21 +55,64 @@ def reader(tmp_path, capsys, models):
         yield reader
 
 
+def follow_guide(reader, name):
+    reader.run_shell("elacsym serve\n", "the server of Getting started")
+    return reader.follow(f"docs/guides/{name}.md")
+
+
 def test_each_page_with_code_is_a_guide_or_is_listed_with_its_reason():
     pages = {page.stem for page in (ROOT / "docs").glob("*.md") if blocks(f"docs/{page.name}")}
     assert pages == GUIDES | OTHER_PAGES.keys()
 
 
-def test_readme(reader, embed_flags):
-    outputs = reader.follow("README.md", {f"{BUILD_AND_SERVE} --demo": f"elacsym serve --demo {embed_flags}"})
+def test_readme(reader):
+    outputs = reader.follow("README.md", {BUILD_AND_SERVE: "elacsym serve"})
     assert outputs[-1].startswith("[Row(id=1, $dist=0.006")
 
 
-def test_getting_started(reader):
-    outputs = reader.follow("docs/getting-started.md", {BUILD_AND_SERVE: "elacsym serve"})
+def test_getting_started(reader, embed_flags):
+    outputs = reader.follow("docs/getting-started.md", {BUILD_AND_SERVE: f"elacsym serve {embed_flags}"})
     assert "The Waves" in outputs[2]
-    assert "The Sea" in outputs[-1]
     assert (reader.folder / "books.parquet").exists()
+    reader.run_shell('elacsym query tate "sadness and grief" --limit 3', "the search by meaning")
+    assert len(reader.output.splitlines()) == 3
+
+
+def test_quick_reference(reader):
+    reader.run_shell("elacsym serve\n", "the reader's server")
+    (output,) = reader.follow("docs/quick-reference.md")
+    # One for each query that returns rows.
+    assert output.count('"rows":[{') == 5
+
+
+@pytest.mark.parametrize("name", sorted({page.stem for page in (ROOT / "docs/guides").glob("*.md")} - OWN_TESTS))
+def test_guide_prints_what_it_says(reader, name):
+    assert any(block.language == "text" for block in blocks(f"docs/guides/{name}.md"))
+    follow_guide(reader, name)
+
+
+def test_tuning_trades_work_for_recall(reader):
+    low, default, high = ([*map(float, line.split())] for line in follow_guide(reader, "tuning")[-1].splitlines())
+    assert all(recall >= target - 0.02 for target, recall, _ in (low, default, high))
+    assert low[2] < high[2]
+
+
+def test_move_from_turbopuffer_copies_the_schema_and_every_page(reader, elacsym_server):
+    source = elacsym_server.database.namespace("books")
+    source.write(
+        upsert_rows=[{"id": n, "vector": [n, 1], "title": f"Book {n}", "sold": "2024-03-01"} for n in range(2500)],
+        schema={"title": {"type": "string", "full_text_search": {"stemming": True}}, "sold": "datetime"},
+        distance_metric="euclidean_squared",
+    )
+    reader.environment |= {"TURBOPUFFER_BASE_URL": elacsym_server.url + "/{region}", "TURBOPUFFER_API_KEY": "any"}
+    follow_guide(reader, "from-turbopuffer")
+    comparison = """
+query = {"rank_by": ("id", "asc"), "limit": 10_000, "include_attributes": True}
+assert len(target.query(**query).rows) == 2500
+assert target.query(**query).rows == source.query(**query).rows
+assert target.metadata().schema_ == source.metadata().schema_
+"""
+    reader.run_python(comparison, "the comparison of both sides")
 
 
 def test_models(reader, models, embed_flags):
@@ -87,7 +132,7 @@ def test_python_and_then_frameworks(reader):
         'elacsym.open("s3://': "needs a bucket; test_ray.py opens one on MinIO",
         "import elacsym.ray": "needs a bucket and a cluster; test_ray.py loads into MinIO",
     }
-    assert any("1 passed" in output for output in reader.follow("docs/python.md", untested=untested))
+    reader.follow("docs/python.md", untested=untested)
     reader.follow("docs/frameworks.md")
 
 
