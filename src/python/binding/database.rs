@@ -298,7 +298,7 @@ impl Database {
     }
 }
 
-fn parse_query(fields: &Bound<'_, PyDict>) -> PyResult<QueryBody> {
+pub(super) fn parse_query(fields: &Bound<'_, PyDict>) -> PyResult<QueryBody> {
     queries::parse(input::to_fields(fields)?).map_err(|error| exception(fields.py(), &error))
 }
 

@@ -126,80 +126,32 @@ fn finite(py: Python<'_>, number: f64) -> PyResult<f64> {
     }
 }
 
-/// Replaces `values` with those of a NumPy array, a list or a tuple of at most `length_max` finite floats. Returns false for
-/// anything else, without running Python code.
-pub(super) fn read_floats(
-    value: &Bound<'_, PyAny>,
-    length_max: usize,
-    values: &mut Vec<f64>,
-) -> bool {
-    values.clear();
-    let is_read = if let Ok(list) = value.cast_exact::<PyList>() {
-        list.len() <= length_max && read_items(list.iter(), values)
-    } else if let Ok(tuple) = value.cast_exact::<PyTuple>() {
-        tuple.len() <= length_max && read_items(tuple.iter(), values)
-    } else {
-        read_array(value, length_max, values).unwrap_or(false)
-    };
-    // Without an early exit, so that it is vectorized.
-    is_read
-        && !values.is_empty()
-        && values
-            .iter()
-            .fold(true, |is_finite, number| is_finite & number.is_finite())
-}
-
-/// Appends the items up to the first that is no float, and returns whether all were.
-fn read_items<'py>(
-    mut items: impl Iterator<Item = Bound<'py, PyAny>>,
-    values: &mut Vec<f64>,
-) -> bool {
-    items.all(|item| {
-        item.cast_exact::<PyFloat>()
-            .map(|number| values.push(number.value()))
-            .is_ok()
-    })
-}
-
 /// The numbers of a one-dimensional array of floats that may be a vector; `None` for anything else.
 fn float_array(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<f64>>> {
-    let mut values = Vec::new();
-    let is_read = read_array(value, usize::MAX, &mut values)?;
-    Ok((is_read && values.len() >= EXACT_LENGTH_MIN).then_some(values))
-}
-
-/// Appends the numbers of a one-dimensional array of floats, from its memory. Returns false for anything else.
-fn read_array(
-    value: &Bound<'_, PyAny>,
-    length_max: usize,
-    values: &mut Vec<f64>,
-) -> PyResult<bool> {
     let Some(buffer) = is_plain_array(value)?
         .then(|| PyUntypedBuffer::get(value).ok())
         .flatten()
     else {
-        return Ok(false);
+        return Ok(None);
     };
-    let is_vector = buffer.dimensions() == 1 && (1..=length_max).contains(&buffer.item_count());
-    let is_read = match buffer.format().to_bytes() {
-        b"f" if is_vector => read_buffer::<f32>(value.py(), &buffer, values)?,
-        b"d" if is_vector => read_buffer::<f64>(value.py(), &buffer, values)?,
-        _ => false,
+    let is_vector = buffer.dimensions() == 1 && buffer.item_count() >= EXACT_LENGTH_MIN;
+    let values = match buffer.format().to_bytes() {
+        b"f" if is_vector => read_buffer::<f32>(value.py(), &buffer)?,
+        b"d" if is_vector => read_buffer::<f64>(value.py(), &buffer)?,
+        _ => None,
     };
     buffer.release(value.py());
-    Ok(is_read)
+    Ok(values)
 }
 
 fn read_buffer<T: Element + Into<f64>>(
     py: Python<'_>,
     buffer: &PyUntypedBuffer,
-    values: &mut Vec<f64>,
-) -> PyResult<bool> {
+) -> PyResult<Option<Vec<f64>>> {
     let Ok(buffer) = buffer.as_typed::<T>() else {
-        return Ok(false);
+        return Ok(None);
     };
-    values.extend(buffer.to_vec(py)?.into_iter().map(T::into));
-    Ok(true)
+    Ok(Some(buffer.to_vec(py)?.into_iter().map(T::into).collect()))
 }
 
 /// Whether it is a NumPy array, and of no subclass: a masked array has the same memory, but not all of it counts.

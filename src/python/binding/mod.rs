@@ -4,7 +4,6 @@
 //! runtime ever calls into Python. Read `database.rs` first, then `session.rs`.
 
 mod allocator;
-mod arguments;
 mod database;
 mod documents;
 mod errors;
@@ -12,7 +11,6 @@ mod inherited;
 mod input;
 mod namespace;
 mod output;
-mod prepared;
 mod queries;
 mod response;
 mod server;

@@ -6,9 +6,8 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyTuple};
 
-use super::database::{Database, run_query};
+use super::database::{Database, parse_query, run_query};
 use super::output::Instances;
-use super::prepared::PreparedQuery;
 use super::response::Response;
 
 /// The base of the package's `Namespace`, which adds the other calls.
@@ -53,16 +52,39 @@ impl Namespace {
             ));
         }
         let session = self.database.get().session(py)?;
-        let mut query = PreparedQuery::of(&fields.map_or_else(|| PyDict::new(py), Bound::clone))?;
+        let (fields, timeout) =
+            split_options(fields.map_or_else(|| PyDict::new(py), Bound::clone))?;
+        let mut body = parse_query(&fields)?;
         // Before the search, which evicts Python's allocator from the processor's caches.
         let responses = RESPONSES.get_or_try_init(py, || {
             Instances::of(&py.import("elacsym.results")?.getattr("QueryResponse")?)
         })?;
         let (result, response) = (responses.create(py)?, Bound::new(py, Response::default())?);
         result.setattr(intern!(py, "_response"), &response)?;
-        let work = run_query(session.caller(), &self.id, &mut query.body);
-        response.get().fill(session.run(py, query.timeout, work)?);
-        query.keep();
+        let work = run_query(session.caller(), &self.id, &mut body);
+        response.get().fill(session.run(py, timeout, work)?);
         Ok(result)
     }
+}
+
+/// Separates the fields of the request, with those of `extra_body`, from the timeout.
+fn split_options(arguments: Bound<'_, PyDict>) -> PyResult<(Bound<'_, PyDict>, Option<f64>)> {
+    let py = arguments.py();
+    if !arguments.contains(intern!(py, "timeout"))?
+        && !arguments.contains(intern!(py, "extra_body"))?
+    {
+        return Ok((arguments, None));
+    }
+    let fields = arguments.copy()?;
+    let timeout = fields.call_method1("pop", ("timeout", py.None()))?;
+    let extra_body = fields.call_method1("pop", ("extra_body", py.None()))?;
+    if extra_body.is_truthy()? {
+        fields.update(extra_body.cast()?)?;
+    }
+    let timeout = timeout.extract().map_err(|_| {
+        PyTypeError::new_err(format!(
+            "`timeout`: expected seconds or None, found {timeout:?}"
+        ))
+    })?;
+    Ok((fields, timeout))
 }

@@ -17,7 +17,7 @@ pub(super) fn parse(mut fields: Fields) -> Result<QueryBody> {
 
 /// Parses a vector query without making JSON of its vector. Returns `None`, and leaves `fields` as they were, if the request or
 /// its error may depend on the vector.
-pub(super) fn parse_apart_from_vector(fields: &mut Fields) -> Option<QueryBody> {
+fn parse_apart_from_vector(fields: &mut Fields) -> Option<QueryBody> {
     let vector = replace_vector(fields, placeholder())?;
     if let Ok(mut body) = parse_whole(fields)
         && body.format.cursor_fingerprint.is_none()
@@ -39,7 +39,7 @@ pub(super) fn with_vector(body: &QueryBody, vector: RawValue) -> Result<QueryBod
     Ok(body)
 }
 
-pub(super) fn parse_whole(fields: &Fields) -> Result<QueryBody> {
+fn parse_whole(fields: &Fields) -> Result<QueryBody> {
     let entries = fields
         .iter()
         .map(|(name, value)| (name.to_string(), value.to_json()));
@@ -74,7 +74,7 @@ fn replace_vector(fields: &mut Fields, new_vector: RawValue) -> Option<RawValue>
 }
 
 /// The vector of a request that is a single vector query.
-pub(super) fn vector_of(body: &mut QueryBody) -> Option<&mut RawValue> {
+fn vector_of(body: &mut QueryBody) -> Option<&mut RawValue> {
     let [Subquery::Rows(query)] = body.request.asks.as_mut_slice() else {
         return None;
     };
