@@ -11,6 +11,7 @@ mod catalog;
 pub mod db;
 #[doc(hidden)]
 pub mod engine;
+mod fleet_member;
 mod history;
 mod maintain;
 #[doc(hidden)]

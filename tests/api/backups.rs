@@ -217,7 +217,7 @@ async fn corrupt_or_missing_backup_object_fails_verify_and_restore_with_its_key(
     );
     assert_eq!(rig.documents("t").await, now);
     for _ in 0..5 {
-        rig.engine.reap(false).await.expect("reaps");
+        rig.engine.admin().reap(false).await.expect("reaps");
     }
     rig.restart().await;
     assert_eq!(
@@ -263,7 +263,7 @@ async fn scheduled_backup_covers_changed_namespaces_once_per_interval_and_keeps_
         for server in [&rig, &second] {
             server.write(books(0..3, edition)).await;
             compact(server, "t").await;
-            server.engine.back_up_all().await.expect("lists");
+            server.engine.backups().back_up_all().await.expect("lists");
         }
         rig.clock.advance_ms(3_600_000);
     }

@@ -172,6 +172,7 @@ async fn corrupt_or_missing_branch_pin_is_reported_and_a_corrupt_one_stops_gc() 
     rig.store.put(&pin, "damaged".into()).await.expect("a put");
     let error = rig
         .engine
+        .admin()
         .collect(
             &elacsym::types::NamespaceName::parse("t").expect("a name"),
             false,

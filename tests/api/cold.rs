@@ -166,7 +166,11 @@ async fn cold_query_takes_no_more_round_trips_if_the_manifest_covers_forty_unflu
     }
     // As a merge does. Slots that no manifest covers can only be found one after the other.
     let name = NamespaceName::parse("t").expect("a legal name");
-    engine.write_manifest(&name).await.expect("a manifest");
+    engine
+        .admin()
+        .write_manifest(&name)
+        .await
+        .expect("a manifest");
     let (round_trips, n_gets) = cold_cost(3).await;
     assert!(n_gets > 40, "the writes were flushed: {n_gets}");
     assert!(round_trips <= flushed_round_trips, "{round_trips}");

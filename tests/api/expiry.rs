@@ -209,7 +209,7 @@ async fn compaction_purges_expired_documents_only_after_the_grace_period() {
 async fn maintain(rig: &Rig, seconds: u64) {
     let _ = tokio::time::timeout(
         Duration::from_millis(seconds * 1_000 + 500),
-        rig.engine.run_maintenance(),
+        rig.engine.jobs().run_maintenance(),
     )
     .await;
 }

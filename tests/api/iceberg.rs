@@ -121,7 +121,11 @@ async fn only_loading_a_table_stores_metadata() {
             NamespaceName::parse("t").expect("a name"),
             rig.store.snapshot(),
         );
-        rig.engine.collect(&name, false).await.expect("collects");
+        rig.engine
+            .admin()
+            .collect(&name, false)
+            .await
+            .expect("collects");
         (rig.store.snapshot() - before).requests()
     };
     rig.get(TABLE).await;

@@ -192,7 +192,7 @@ impl Rig {
     /// Collects all garbage, as `elacsym gc` does, often enough for a chain of branches. Then requires a clean `fsck`.
     pub(super) async fn collect(&mut self) {
         for _ in 0..5 {
-            self.engine.reap(false).await.expect("reaps");
+            self.engine.admin().reap(false).await.expect("reaps");
             for name in self
                 .engine
                 .list("", None, 1_000)
@@ -200,7 +200,11 @@ impl Rig {
                 .expect("names")
                 .names
             {
-                self.engine.collect(&name, false).await.expect("collects");
+                self.engine
+                    .admin()
+                    .collect(&name, false)
+                    .await
+                    .expect("collects");
             }
         }
         self.restart().await;

@@ -343,6 +343,7 @@ async fn undo_of_one_key_on_the_tate_catalogue_equals_a_control_without_its_writ
     );
     let sum = async |name: &str| {
         rig.engine
+            .admin()
             .row_sum(&elacsym::types::NamespaceName::parse(name).expect("a name"))
             .await
             .expect("a sum")

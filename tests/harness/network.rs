@@ -63,8 +63,8 @@ impl Network {
         );
         self.loops.lock().spawn(async move {
             let run = async {
-                engine.join_fleet(record, Arc::new(socket)).await;
-                engine.run_fleet().await;
+                engine.fleet().join(record, Arc::new(socket)).await;
+                engine.fleet().run().await;
             };
             tokio::select! {
                 biased;
@@ -93,7 +93,7 @@ impl Network {
     async fn deliver(&self, from: ServerId, to: ServerId, bytes: &[u8]) -> Option<Bytes> {
         let node = self.running(to).await?;
         let (caller, request) = (
-            node.engine.find_peer(from)?,
+            node.engine.fleet().find_peer(from)?,
             PeerRequest::decode(bytes).expect("a call"),
         );
         if matches!(request, PeerRequest::Delegate(..)) {
@@ -102,7 +102,7 @@ impl Network {
         let response = tokio::select! {
             biased;
             () = node.gate.dead() => return None,
-            response = node.engine.answer_peer(&caller, request) => response,
+            response = node.engine.fleet().answer_peer(&caller, request) => response,
         };
         match &response {
             PeerResponse::Written(..) => self.world.count("write forwarded"),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use elacsym_engine::background::{Background, BackgroundOptions};
+use elacsym_engine::engine::ModelLoading;
 use elacsym_engine::engine::{
     Compaction, Engine, EngineOptions, GarbageCollection, World as EngineWorld, WriteLimits,
 };
@@ -248,7 +249,9 @@ impl Node {
         };
         adjust(&mut engine_options);
         let engine = Engine::new(its_world.clone(), engine_options);
-        let background = Background::start(engine.clone(), its_world, options.background);
+        let background = engine
+            .jobs()
+            .start(its_world, options.background, ModelLoading::AtStart);
         world.note(format_args!("{label} starts"));
         Arc::new(Self {
             label,

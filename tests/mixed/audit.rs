@@ -103,7 +103,7 @@ impl Simulation {
         }
         for _ in 0..REAPER_PASSES {
             sleep_ms(2 * DAY_MS).await;
-            let reaped = self.servers[1].node.engine.reap(false).await;
+            let reaped = self.servers[1].node.engine.admin().reap(false).await;
             reaped.map_err(|error| format!("reap: {}", error.chain()))?;
         }
         // Every expiry has passed by now.

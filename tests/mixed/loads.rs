@@ -43,11 +43,11 @@ impl Simulation {
         for (document, id) in sample.upserts.iter_mut().zip(0..) {
             document.id = RawValue::Uint(id);
         }
-        engine.declare_load(name, sample).await?;
-        let job = engine.begin_load(name).await?;
+        engine.loads().declare(name, sample).await?;
+        let job = engine.loads().begin(name).await?;
         let mut segments = Vec::new();
         for task in load.tasks.iter().chain(load.tasks.first()) {
-            let mut writer = engine.segment_writer(name, &job).await?;
+            let mut writer = engine.loads().segment_writer(name, &job).await?;
             writer
                 .write(batch_of(None, task, self.features.has_vectors))
                 .await?;
@@ -55,7 +55,7 @@ impl Simulation {
         }
         let dropped = segments.split_off(load.tasks.len());
         let upload = Upload {
-            segments: engine.index_load(name, &job, segments).await?,
+            segments: engine.loads().index(name, &job, segments).await?,
             identity: self.possible[0].namespaces[name.as_str()].identity,
             dropped,
             job,
@@ -71,7 +71,7 @@ impl Simulation {
         load: &Load,
     ) -> Result<()> {
         let Upload { job, segments, .. } = self.uploads.lock()[&load.number].clone();
-        let seq = engine.commit_load(name, &job, segments).await?.seq;
+        let seq = engine.loads().commit(name, &job, segments).await?.seq;
         if self.has_rows(&job, seq) {
             self.world.count("load with rows in its entry");
         }
@@ -102,7 +102,7 @@ impl Simulation {
             let mut own = uploads.clone();
             own.retain(|upload| upload.identity == namespace.identity);
             for _ in 0..if own.is_empty() { 0 } else { 2 } {
-                let pass = engine.collect(&name, false).await;
+                let pass = engine.admin().collect(&name, false).await;
                 pass.map_err(|error| format!("collect: {}", error.chain()))?;
             }
             for file in own

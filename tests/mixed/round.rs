@@ -56,7 +56,7 @@ impl Simulation {
         sleep_ms(DISCOVERY_MS).await;
         let engine = &self.servers[1].node.engine;
         for name in engine.list("", None, 1_000).await?.names {
-            if engine.distribution(&name).num_shards.is_none() {
+            if engine.fleet().distribution(&name).num_shards.is_none() {
                 existing(engine.set_shards(&name, Some(2)).await)?;
             }
         }
@@ -207,9 +207,9 @@ impl Simulation {
         }
         let Some(request) = call.request(self.features.has_vectors) else {
             let Action::Write { key, route, edits } = &call.action else {
-                return Response::of_engine(engine.collect(&name, false).await);
+                return Response::of_engine(engine.admin().collect(&name, false).await);
             };
-            let load = load.get_or_insert_with(|| BulkLoad::new(engine, &name));
+            let load = load.get_or_insert_with(|| BulkLoad::new(engine.writer(), &name));
             let loaded = async {
                 load.write(
                     &Arc::new(batch_of(Some(key), edits, self.features.has_vectors)),

@@ -190,7 +190,7 @@ pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
 impl Simulation {
     async fn run(&mut self) -> Verdict {
         let sample = batch_of(&[(0, Edit::Upsert(0))]);
-        let declared = self.keeper.engine.declare_load(&self.name, sample).await;
+        let declared = self.keeper.engine.loads().declare(&self.name, sample).await;
         must("declare", declared)?;
         for _ in 0..ROUNDS {
             let first_seq = self.commits.keys().next_back().copied();
@@ -221,7 +221,7 @@ impl Simulation {
     /// Runs one load beside the keeper's work.
     async fn round(&mut self) -> Verdict {
         let driver = self.start("driver");
-        let job = must("begin", driver.engine.begin_load(&self.name).await)?;
+        let job = must("begin", driver.engine.loads().begin(&self.name).await)?;
         let (is_running, mut dropped) = (AtomicBool::new(true), Vec::new());
         self.world.set_stormy(self.below(2) == 0);
         *self.world.delays.lock() = if self.below(2) == 0 {
@@ -280,7 +280,12 @@ impl Simulation {
             edits.extend(rows);
         }
         if self.below(2) == 0 {
-            let index = || driver.engine.index_load(&self.name, job, segments.clone());
+            let index = || {
+                driver
+                    .engine
+                    .loads()
+                    .index(&self.name, job, segments.clone())
+            };
             match persist(index).await {
                 Ok(indexed) => segments = indexed,
                 // Its files may have been collected.
@@ -294,7 +299,7 @@ impl Simulation {
         }
         if self.below(6) == 0 {
             self.world.count("load aborted");
-            let aborted = persist(|| driver.engine.abort_load(&self.name, job)).await;
+            let aborted = persist(|| driver.engine.loads().abort(&self.name, job)).await;
             must("abort", aborted)?;
         }
         let seq = self.commit(driver, job, &segments).await?;
@@ -309,7 +314,7 @@ impl Simulation {
             segment_rows: 4,
             ..job.clone()
         };
-        let mut writer = engine.segment_writer(&self.name, &job).await?;
+        let mut writer = engine.loads().segment_writer(&self.name, &job).await?;
         for rows in rows.chunks(3) {
             writer.write(batch_of(rows)).await?;
         }
@@ -345,11 +350,16 @@ impl Simulation {
         let first = tokio::select! {
             biased;
             () = driver.gate.dead() => None,
-            outcome = driver.engine.commit_load(&self.name, job, segments.to_vec()) => outcome.ok(),
+            outcome = driver.engine.loads().commit(&self.name, job, segments.to_vec()) => outcome.ok(),
         };
         let was_committed = self.find_commit(job).is_some();
         let heir = self.start("heir");
-        let second = persist(|| heir.engine.commit_load(&self.name, job, segments.to_vec())).await;
+        let second = persist(|| {
+            heir.engine
+                .loads()
+                .commit(&self.name, job, segments.to_vec())
+        })
+        .await;
         heir.crash(&self.world);
         let seq = unless_ended("commit", second)?.map(|outcome| outcome.seq);
         let slot = self.find_commit(job);
@@ -416,7 +426,7 @@ impl Simulation {
         for _ in (0..8).take_while(|_| is_running.load(Ordering::Relaxed)) {
             sleep_ms(self.below(600)).await;
             match self.below(6) {
-                0 => drop(engine.collect(name, false).await),
+                0 => drop(engine.admin().collect(name, false).await),
                 1 => drop(engine.compact(name, false).await),
                 _ => {
                     let _ = engine.flush(name).await;
@@ -547,17 +557,17 @@ fn feed_reports_a_loaded_row_whose_claim_is_the_position_of_a_restored_one() {
         let write = |id| engine.write(name, batch_of(&[(id, Edit::Upsert(0))]), None);
         while write(1).await?.seq < WalSeq(12) {}
         let restored_seq = write(0).await?.seq;
-        engine.create_backup(name, "old", None, false).await?;
+        engine.backups().create(name, "old", None, false).await?;
         engine.purge(name).await?;
         write(1).await?;
-        engine.restore_backup(name, "old", None, None).await?;
+        engine.backups().restore(name, "old", None, None).await?;
         while write(1).await?.seq.next() < restored_seq {}
-        let job = engine.begin_load(name).await?;
+        let job = engine.loads().begin(name).await?;
         assert_eq!(job.claim, restored_seq);
-        let mut writer = engine.segment_writer(name, &job).await?;
+        let mut writer = engine.loads().segment_writer(name, &job).await?;
         writer.write(batch_of(&[(0, Edit::Upsert(1))])).await?;
         let segments = writer.finish().await?;
-        engine.commit_load(name, &job, segments).await?;
+        engine.loads().commit(name, &job, segments).await?;
         let (seq, namespace) = (job.claim, None);
         let request = QueryRequest {
             since: Some(AsOf { seq, namespace }.into()),

@@ -53,13 +53,13 @@ pub(crate) async fn check(world: &World, store: &Store, node: &Node) {
 /// Collects a namespace's garbage once faults have stopped: two passes must leave exactly the live objects.
 pub(crate) async fn sweep(world: &World, store: &Store, node: &Node, name: &NamespaceName) {
     for pass in ["first", "second"] {
-        match node.engine.collect(name, false).await {
+        match node.engine.admin().collect(name, false).await {
             Ok(collected) => world.count_many("garbage at the end", collected.objects),
             Err(error) if error.code() == Code::NamespaceNotFound => return,
             Err(error) => world.alarm(format!("the {pass} pass over `{name}` failed: {error}")),
         }
     }
-    let told = node.engine.collect(name, true).await;
+    let told = node.engine.admin().collect(name, true).await;
     let left = told.map_or(0, |told| told.objects);
     if left > 0 {
         world.alarm(format!("two passes over `{name}` left {left} objects"));

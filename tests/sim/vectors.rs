@@ -295,19 +295,24 @@ impl Simulation {
         match (self.below(4), self.snapshots.get(name).cloned()) {
             (0, _) if self.expected.len() == 1 => {
                 let branch = NamespaceName::parse(&format!("branch{round}")).expect("a name");
-                if unless_unavailable("branch", engine.branch(&branch, name).await)?.is_some() {
+                if unless_unavailable("branch", engine.history().branch(&branch, name).await)?
+                    .is_some()
+                {
                     self.world.count("branch");
                     self.expected.insert(branch, documents);
                 }
             }
             (1, None) => {
-                let outcome = engine.create_snapshot(name, SNAPSHOT).await;
+                let outcome = engine.history().create_snapshot(name, SNAPSHOT).await;
                 if unless_unavailable("snapshot", outcome)?.is_some() {
                     self.snapshots.insert(name.clone(), documents);
                 }
             }
             (1 | 2, Some(snapshot)) => {
-                let outcome = engine.restore_snapshot(name, SNAPSHOT, None).await;
+                let outcome = engine
+                    .history()
+                    .restore_snapshot(name, SNAPSHOT, None)
+                    .await;
                 if unless_unavailable("restore", outcome)?.is_some() {
                     self.world.count("restore");
                     self.expected.insert(name.clone(), snapshot);
@@ -324,7 +329,7 @@ impl Simulation {
     async fn collect(&self, name: &NamespaceName) {
         let n_files = self.store.n_keys(".vix");
         // A pass that fails deletes less.
-        let _ = self.keeper.engine.collect(name, false).await;
+        let _ = self.keeper.engine.admin().collect(name, false).await;
         if self.store.n_keys(".vix") < n_files {
             self.world.count("vector index file collected");
         }

@@ -110,10 +110,14 @@ pub(crate) async fn begin_load(
                 distance_metric: declarations.distance_metric,
                 ..batch
             };
-            target.engine().declare_load(target.name(), batch).await?;
+            target
+                .engine()
+                .loads()
+                .declare(target.name(), batch)
+                .await?;
         }
     }
-    target.engine().begin_load(target.name()).await
+    target.engine().loads().begin(target.name()).await
 }
 
 /// Writes an upload as segments of a load. Errors: as an import; `Conflict` if the load has ended.
@@ -123,7 +127,11 @@ pub(crate) async fn write_segments(
     options: ImportOptions,
     upload: Upload,
 ) -> Result<Vec<Segment>> {
-    let mut writer = target.engine().segment_writer(target.name(), job).await?;
+    let mut writer = target
+        .engine()
+        .loads()
+        .segment_writer(target.name(), job)
+        .await?;
     let mut pieces = Pieces::new(target, &options, upload, &job.schema)?;
     while let Some((batches, _)) = pieces.next().await? {
         for batch in batches {

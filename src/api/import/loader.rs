@@ -62,8 +62,8 @@ pub(crate) async fn load(
     let source = Source::new(&upload, &options, &schema, budget, file)?;
     let mut loader = Loader {
         target,
-        writer: BulkLoad::new(target.engine(), target.name()),
-        widener: Widener::new(target.engine(), target.name(), &options.schema),
+        writer: BulkLoad::new(target.engine().writer(), target.name()),
+        widener: Widener::new(target.engine().writer(), target.name(), &options.schema),
         options: &options,
         batch_sizer: BatchSizer::new(&schema, &options.schema),
         schema,
@@ -248,7 +248,11 @@ impl Loader<'_> {
         self.numbers.add(piece)?;
         // A piece that an earlier load has committed is skipped, whatever has become of its documents.
         let is_repeated = self.key.as_ref().is_some_and(|text| {
-            let keys = self.target.engine().remembered_keys(self.target.name());
+            let keys = self
+                .target
+                .engine()
+                .writer()
+                .remembered_keys(self.target.name());
             let prefix = self.batch_key(text, &[], digest) >> 64;
             keys.into_iter().any(|key| key >> 64 == prefix)
         });

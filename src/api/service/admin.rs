@@ -73,7 +73,7 @@ impl Operator {
         let service = self.0.service();
         async move {
             Ok(ReplicationReply::new(
-                service.engine().replication(),
+                service.engine().fleet().replication(),
                 service.clock().now(),
             ))
         }

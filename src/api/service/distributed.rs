@@ -34,7 +34,7 @@ impl Tenant {
     ) -> Call<'a, Vec<Segment>> {
         self.perform(
             Action::Manage,
-            self.engine().index_load(self.name(), job, segments),
+            self.engine().loads().index(self.name(), job, segments),
         )
     }
 
@@ -46,7 +46,9 @@ impl Tenant {
     ) -> Call<'a, LoadIndexing> {
         self.perform(
             Action::Manage,
-            self.engine().advance_load_index(self.name(), job, indexing),
+            self.engine()
+                .loads()
+                .advance_index(self.name(), job, indexing),
         )
     }
 
@@ -58,7 +60,7 @@ impl Tenant {
     ) -> Call<'a, TaskOutput> {
         self.perform(
             Action::Manage,
-            self.engine().run_load_index_task(self.name(), job, task),
+            self.engine().loads().run_index_task(self.name(), job, task),
         )
     }
 
@@ -70,12 +72,15 @@ impl Tenant {
     ) -> Call<'a, WriteOutcome> {
         self.perform(
             Action::Manage,
-            self.engine().commit_load(self.name(), job, segments),
+            self.engine().loads().commit(self.name(), job, segments),
         )
     }
 
     /// Ends a load without publishing it.
     pub fn abort_load<'a>(&'a self, job: &'a LoadJob) -> Call<'a, ()> {
-        self.perform(Action::Manage, self.engine().abort_load(self.name(), job))
+        self.perform(
+            Action::Manage,
+            self.engine().loads().abort(self.name(), job),
+        )
     }
 }

@@ -10,15 +10,19 @@ use crate::types::embedding::{EmbedSpec, EmbeddingUpdate};
 impl Tenant {
     /// Lists the embeddings, with the progress of their backfills. Needs [`Action::Inspect`].
     pub fn embeddings(&self) -> Call<'_, Vec<EmbeddingStatus>> {
-        self.perform(Action::Inspect, self.engine().embeddings(self.name()))
+        self.perform(Action::Inspect, async move {
+            self.engine().embeddings().list(self.name()).await
+        })
     }
 
     /// Embeds a text attribute, also beside another model. Needs [`Action::Write`], as any change of the schema.
     pub fn add_embedding<'a>(&'a self, source: &'a str, spec: EmbedSpec) -> Call<'a, ()> {
-        self.perform(
-            Action::Write,
-            self.engine().add_embedding(self.name(), source, spec),
-        )
+        self.perform(Action::Write, async move {
+            self.engine()
+                .embeddings()
+                .add(self.name(), source, spec)
+                .await
+        })
     }
 
     /// Changes the embedding that fills an attribute. Needs [`Action::Write`].
@@ -27,11 +31,12 @@ impl Tenant {
         attribute: &'a str,
         update: EmbeddingUpdate,
     ) -> Call<'a, ()> {
-        self.perform(
-            Action::Write,
+        self.perform(Action::Write, async move {
             self.engine()
-                .update_embedding(self.name(), attribute, update),
-        )
+                .embeddings()
+                .update(self.name(), attribute, update)
+                .await
+        })
     }
 
     /// Compares an embedding with the primary one of its text. Needs [`Action::Maintain`]: its many queries pass no quota.
@@ -41,10 +46,11 @@ impl Tenant {
         queries: Vec<ComparedQuery>,
         limit: usize,
     ) -> Call<'a, EmbeddingComparison> {
-        self.perform(
-            Action::Maintain,
+        self.perform(Action::Maintain, async move {
             self.engine()
-                .compare_embedding(self.name(), attribute, queries, limit),
-        )
+                .embeddings()
+                .compare(self.name(), attribute, queries, limit)
+                .await
+        })
     }
 }

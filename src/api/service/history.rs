@@ -28,7 +28,7 @@ impl Tenant {
     pub fn branch_from<'a>(&'a self, source: &'a NamespaceName) -> Call<'a, CopyReport> {
         self.perform(Action::Write, async move {
             self.caller().authorize(Action::Inspect, source)?;
-            self.engine().branch(self.name(), source).await
+            self.engine().history().branch(self.name(), source).await
         })
     }
 
@@ -38,7 +38,10 @@ impl Tenant {
         self.perform(Action::Write, async move {
             self.check_source(&copy).await?;
             self.begin(|engine, name| async move {
-                let report = engine.copy(&name, &copy.source, &copy.location).await?;
+                let report = engine
+                    .history()
+                    .copy(&name, &copy.source, &copy.location)
+                    .await?;
                 if copy.num_shards.is_some() {
                     engine
                         .set_shards(&name, copy.num_shards)
@@ -53,7 +56,7 @@ impl Tenant {
     /// Names the source of a branch, if the caller may read it. Needs [`Action::Inspect`].
     pub fn branch_source(&self) -> Call<'_, Option<NamespaceName>> {
         self.perform(Action::Inspect, async move {
-            let source = self.engine().branch_source(self.name()).await?;
+            let source = self.engine().history().branch_source(self.name()).await?;
             let principal = self.caller().principal();
             Ok(source.filter(|source| Action::Read.check(principal, Some(source)).is_ok()))
         })
@@ -61,14 +64,19 @@ impl Tenant {
 
     /// Lists the snapshots, oldest first. Needs [`Action::Inspect`].
     pub fn snapshots(&self) -> Call<'_, Vec<(String, Snapshot)>> {
-        self.perform(Action::Inspect, self.engine().snapshots(self.name()))
+        self.perform(
+            Action::Inspect,
+            self.engine().history().snapshots(self.name()),
+        )
     }
 
     /// Names the current state. Needs [`Action::Write`].
     pub fn create_snapshot<'a>(&'a self, snapshot: &'a str) -> Call<'a, Snapshot> {
         self.perform(
             Action::Write,
-            self.engine().create_snapshot(self.name(), snapshot),
+            self.engine()
+                .history()
+                .create_snapshot(self.name(), snapshot),
         )
     }
 
@@ -76,7 +84,9 @@ impl Tenant {
     pub fn delete_snapshot<'a>(&'a self, snapshot: &'a str) -> Call<'a, ()> {
         self.perform(
             Action::Manage,
-            self.engine().delete_snapshot(self.name(), snapshot),
+            self.engine()
+                .history()
+                .delete_snapshot(self.name(), snapshot),
         )
     }
 
@@ -90,6 +100,7 @@ impl Tenant {
             self.caller()
                 .authorize(Action::Manage, target.unwrap_or(self.name()))?;
             self.engine()
+                .history()
                 .restore_snapshot(self.name(), snapshot, target)
                 .await
         })
@@ -100,9 +111,9 @@ impl Tenant {
         self.perform(Action::Maintain, async move {
             self.check_destination(url)?;
             if self.caller().principal().is_operator() {
-                self.engine().backup_list(self.name(), url).await
+                self.engine().backups().list(self.name(), url).await
             } else {
-                self.engine().tenant_backups(self.name()).await
+                self.engine().backups().list_of_tenant(self.name()).await
             }
         })
     }
@@ -117,7 +128,9 @@ impl Tenant {
         self.perform(Action::Maintain, async move {
             self.check_destination(url.as_deref())?;
             self.begin(|engine, name| async move {
-                let report = engine.create_backup(&name, &backup, url.as_deref(), is_full);
+                let report = engine
+                    .backups()
+                    .create(&name, &backup, url.as_deref(), is_full);
                 report.await.map(Report::Backup)
             })
         })
@@ -128,7 +141,10 @@ impl Tenant {
         self.perform(Action::Manage, async move {
             self.check_destination(url)?;
             self.check_backup(backup).await?;
-            self.engine().delete_backup(self.name(), backup, url).await
+            self.engine()
+                .backups()
+                .delete(self.name(), backup, url)
+                .await
         })
     }
 
@@ -142,7 +158,10 @@ impl Tenant {
             self.check_destination(url.as_deref())?;
             self.check_backup(&backup).await?;
             self.begin(|engine, name| async move {
-                let verification = engine.verify_backup(&name, &backup, url.as_deref()).await?;
+                let verification = engine
+                    .backups()
+                    .verify(&name, &backup, url.as_deref())
+                    .await?;
                 Ok(Report::Backup(BackupReport {
                     name: backup,
                     backup: verification,
@@ -166,7 +185,10 @@ impl Tenant {
                 .authorize(Action::Manage, target.as_ref().unwrap_or(self.name()))?;
             self.check_backup(&backup).await?;
             self.begin(|engine, name| async move {
-                let report = engine.restore_backup(&name, &backup, url.as_deref(), target.as_ref());
+                let report =
+                    engine
+                        .backups()
+                        .restore(&name, &backup, url.as_deref(), target.as_ref());
                 report.await.map(Report::Restore)
             })
         })
@@ -178,7 +200,11 @@ impl Tenant {
             self.caller().authorize(Action::Inspect, &merge.from)?;
             merge.author = self.author();
             self.begin(|engine, name| async move {
-                engine.merge(&name, &merge).await.map(Report::Merge)
+                engine
+                    .history()
+                    .merge(&name, &merge)
+                    .await
+                    .map(Report::Merge)
             })
         })
     }
@@ -187,9 +213,9 @@ impl Tenant {
     pub fn begin_undo(&self, mut undo: Undo) -> Call<'_, Arc<Operation>> {
         self.perform(Action::Manage, async move {
             undo.author = self.author();
-            self.begin(
-                |engine, name| async move { engine.undo(&name, &undo).await.map(Report::Undo) },
-            )
+            self.begin(|engine, name| async move {
+                engine.history().undo(&name, &undo).await.map(Report::Undo)
+            })
         })
     }
 
@@ -206,6 +232,7 @@ impl Tenant {
             check_result_count(max_results, limit)?;
             let _permit = self.count_query()?;
             self.engine()
+                .history()
                 .versions(self.name(), &id, start_point.as_ref(), limit)
                 .await
         })
@@ -217,7 +244,7 @@ impl Tenant {
         F: Future<Output = Result<Report>> + Send + 'static,
     {
         let work = work(self.engine().clone(), self.name().clone());
-        self.engine().begin(self.name(), work.boxed())
+        self.engine().operations().begin(self.name(), work.boxed())
     }
 
     async fn check_source(&self, copy: &CopyRequest) -> Result<()> {
@@ -229,7 +256,7 @@ impl Tenant {
                 .map_err(|error| error.within("`source_api_key`"))?,
             None => self.caller().clone(),
         };
-        if self.engine().is_own(&copy.location) {
+        if self.engine().history().is_own(&copy.location) {
             return reader.authorize(Action::Inspect, &copy.source).map(drop);
         }
         // Another URL may lead to this bucket, or to other tenants' backups.
@@ -246,7 +273,13 @@ impl Tenant {
     /// Backups outlive their tenant, and the name's next one must not get them.
     async fn check_backup(&self, backup: &str) -> Result<()> {
         let principal = self.caller().principal();
-        if principal.is_operator() || !self.engine().is_retired_backup(self.name(), backup).await? {
+        if principal.is_operator()
+            || !self
+                .engine()
+                .backups()
+                .is_retired(self.name(), backup)
+                .await?
+        {
             return Ok(());
         }
         check_operator(

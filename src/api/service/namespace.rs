@@ -29,7 +29,7 @@ impl Tenant {
         self.perform(Action::Read, async move {
             let description = self.visible_description().await?;
             if description.unindexed_rows > 0 {
-                self.engine().bring_up_to_date(self.name());
+                self.engine().admin().bring_up_to_date(self.name());
             }
             Ok(description)
         })
@@ -38,7 +38,7 @@ impl Tenant {
     /// Returns the shards and replicas, as of the last description. Needs [`Action::Read`].
     pub fn distribution(&self) -> Call<'_, Distribution> {
         self.perform(Action::Read, async move {
-            Ok(self.engine().distribution(self.name()))
+            Ok(self.engine().fleet().distribution(self.name()))
         })
     }
 
@@ -61,7 +61,9 @@ impl Tenant {
     pub fn iceberg_table(&self, options: impl Into<IcebergOptions>) -> Call<'_, IcebergTable> {
         self.perform(
             Action::Inspect,
-            self.engine().iceberg_table(self.name(), options.into()),
+            self.engine()
+                .history()
+                .iceberg_table(self.name(), options.into()),
         )
     }
 
@@ -101,7 +103,7 @@ impl Tenant {
 
     /// Evicts the namespace from the cache. Needs [`Action::Inspect`].
     pub fn evict(&self) -> Call<'_, ()> {
-        self.perform(Action::Inspect, self.engine().evict(self.name()))
+        self.perform(Action::Inspect, self.engine().admin().evict(self.name()))
     }
 
     /// Deletes the namespace, which can be undeleted for a while. Needs [`Action::Manage`].
@@ -122,7 +124,7 @@ impl Tenant {
     /// Finds an operation that this node has started. Needs [`Action::Inspect`].
     pub fn operation(&self, token: &str) -> Result<Arc<Operation>> {
         self.check(Action::Inspect)?;
-        self.engine().operation(self.name(), token)
+        self.engine().operations().find(self.name(), token)
     }
 
     /// Lets other servers answer the polls of an operation, with what `render` makes of it. Holding the operation is permission enough.
@@ -132,7 +134,8 @@ impl Tenant {
         render: fn(&Operation) -> Value,
     ) -> Call<'_, ()> {
         self.engine()
-            .share_operation(Arc::clone(operation), render)
+            .operations()
+            .share(Arc::clone(operation), render)
             .map(Ok)
             .boxed()
     }
@@ -141,7 +144,7 @@ impl Tenant {
     pub fn shared_operation<'a>(&'a self, token: &'a str) -> Call<'a, Value> {
         self.perform(
             Action::Inspect,
-            self.engine().shared_operation(self.name(), token),
+            self.engine().operations().find_shared(self.name(), token),
         )
     }
 

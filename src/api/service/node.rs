@@ -176,12 +176,12 @@ impl Service {
 
     /// Updates the sizes of namespaces for the metrics, as far as that is due. Waits for two seconds at most.
     pub async fn update_metrics(&self) {
-        self.engine().update_inventory().await;
+        self.engine().census().update().await;
     }
 
     /// Renders all metrics in the Prometheus text format.
     pub fn render_metrics(&self) -> Result<String> {
-        Ok(self.metrics().render() + &self.engine().inventory().render()?)
+        Ok(self.metrics().render() + &self.engine().census().inventory().render()?)
     }
 
     pub(super) fn engine(&self) -> &Engine {

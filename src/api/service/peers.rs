@@ -25,7 +25,7 @@ pub struct PeerCaller {
 impl Service {
     /// Identifies the sender of a token for this server's `identity`. Errors: `Unauthenticated`.
     pub fn authenticate_peer(&self, identity: &Identity, token: &str) -> Result<PeerCaller> {
-        let peer = Identity::sender_of(token).and_then(|id| self.engine().find_peer(id));
+        let peer = Identity::sender_of(token).and_then(|id| self.engine().fleet().find_peer(id));
         let peer = peer.filter(|peer| identity.verify(&peer.record, token)).ok_or_else(|| {
             let message = "this route is for the servers of the bucket: expected the token of one with a heartbeat";
             Error::new(ErrorKind::Unauthenticated, Code::Unauthenticated, message)
@@ -45,7 +45,7 @@ impl PeerCaller {
 
     /// Whether it may still call: that right ends with its heartbeat.
     pub fn has_heartbeat(&self) -> bool {
-        let peer = self.service.engine().find_peer(self.peer.record.id);
+        let peer = self.service.engine().fleet().find_peer(self.peer.record.id);
         peer.is_some_and(|peer| Arc::ptr_eq(&peer, &self.peer))
     }
 
@@ -63,9 +63,12 @@ impl PeerCaller {
                     .await
             };
             match request.await {
-                Ok((request, _reservation)) => {
-                    parts.engine.answer_peer(&self.peer, request).await.encode()
-                }
+                Ok((request, _reservation)) => parts
+                    .engine
+                    .fleet()
+                    .answer_peer(&self.peer, request)
+                    .await
+                    .encode(),
                 Err(_) => PeerResponse::Declined.encode(),
             }
         }
@@ -78,7 +81,12 @@ impl PeerCaller {
         if let Ok(_permit) = parts.budget.reserve(EXPANSION * message.len() as u64).await
             && let Ok(request) = PeerRequest::decode(message)
         {
-            return parts.engine.answer_peer(&self.peer, request).await.encode();
+            return parts
+                .engine
+                .fleet()
+                .answer_peer(&self.peer, request)
+                .await
+                .encode();
         }
         PeerResponse::Declined.encode()
     }

@@ -54,7 +54,11 @@ pub(super) struct Terms {
 impl Drop for Admission {
     /// Counts the request at its end, when its namespace is open if it exists.
     fn drop(&mut self) {
-        self.caller.service().engine().count_request(&self.name);
+        self.caller
+            .service()
+            .engine()
+            .metering()
+            .count_request(&self.name);
     }
 }
 

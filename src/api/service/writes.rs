@@ -37,7 +37,10 @@ impl Tenant {
         self.perform(Action::Write, async move {
             // A batch that is refused must not change the schema.
             self.admit_batch(&mut batch)?;
-            self.engine().widen_for(self.name(), &batch).await?;
+            self.engine()
+                .writer()
+                .widen_for(self.name(), &batch)
+                .await?;
             self.commit(batch, key).await
         })
     }
@@ -82,7 +85,9 @@ impl Tenant {
     pub fn begin_compaction(&self, if_needed: bool) -> Call<'_, Arc<Operation>> {
         self.perform(
             Action::Write,
-            self.engine().begin_compaction(self.name(), if_needed),
+            self.engine()
+                .operations()
+                .begin_compaction(self.name(), if_needed),
         )
     }
 
@@ -90,7 +95,9 @@ impl Tenant {
     pub fn begin_rewrite(&self, max_segments: usize) -> Call<'_, Arc<Operation>> {
         self.perform(
             Action::Write,
-            self.engine().begin_rewrite(self.name(), max_segments),
+            self.engine()
+                .operations()
+                .begin_rewrite(self.name(), max_segments),
         )
     }
 
@@ -129,7 +136,7 @@ impl Tenant {
 
     /// Returns the `num_shards` of a write if the namespace has none. Errors: `InvalidRequest` if it has another.
     async fn check_shards(&self, requested: Option<u32>) -> Result<Option<u32>> {
-        let current = || self.engine().distribution(self.name()).num_shards;
+        let current = || self.engine().fleet().distribution(self.name()).num_shards;
         let Some(requested) = requested.filter(|_| requested != current()) else {
             return Ok(None);
         };

@@ -242,6 +242,7 @@ impl Tenancy {
         let lookups = stream::iter(reservations).map(|reservation| async move {
             let newest_record = self
                 .engine
+                .admin()
                 .count_name_records(&NamespaceName::parse(&reservation.name)?)
                 .await?;
             let is_pending = newest_record < reservation.record

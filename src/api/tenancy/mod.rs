@@ -25,6 +25,7 @@ use crate::engine::{Engine, QuotaSource};
 use crate::error::Result;
 use crate::format::access::TenantStatus;
 use crate::runtime::Fairness;
+use crate::runtime::clock::next_tick;
 use crate::types::NamespaceName;
 use crate::types::lock::Mutex;
 use crate::types::quota::{Quotas, ServerCount};
@@ -106,7 +107,7 @@ impl Tenancy {
         });
         engine.set_quotas(Arc::clone(&terms) as _);
         if settings.usage.flush_secs > 0 {
-            engine.meter_usage();
+            engine.metering().meter_usage();
         }
         Ok(Self {
             auth: Authenticator::new(settings, Arc::clone(&log), engine.clock())?,
@@ -181,7 +182,7 @@ impl Tenancy {
     ) {
         let mut is_failing = false;
         loop {
-            self.engine.next_tick(interval_ms).await;
+            next_tick(&**self.engine.clock(), interval_ms).await;
             let result = work().await;
             if !std::mem::replace(&mut is_failing, result.is_err()) {
                 warn_on_error(failure, result);

@@ -47,7 +47,7 @@ impl Servers {
     /// Records a request, and returns the number of servers that divide its namespace's quotas: at least 1.
     pub(super) fn count_for(&self, engine: &Engine, name: &NamespaceName) -> u64 {
         let n_running = self.count.load(Ordering::Relaxed);
-        let n_sharing = engine.claim_quota_share(name, n_running);
+        let n_sharing = engine.fleet().claim_quota_share(name, n_running);
         if self.is_count_fixed {
             n_running
         } else {

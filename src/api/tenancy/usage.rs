@@ -81,7 +81,7 @@ impl UsageStore {
     }
 
     fn collect(&self, pending_usage: &mut UsageRecord) {
-        for (name, usage) in self.engine.take_usage() {
+        for (name, usage) in self.engine.metering().take_usage() {
             pending_usage
                 .namespaces
                 .entry(name.to_string())

@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::BackgroundOptions;
+use super::Jobs;
 use super::own_hints::OwnHints;
 use super::schedule::{Delays, Schedule, is_key_in_range};
 use super::sweep::Sweep;
-use crate::engine::{AttendOutcome, Engine, World};
+use super::tails::AttendOutcome;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::dirty;
 use crate::format::path::{self, DirtyKey};
+use crate::namespace::World;
 use crate::runtime::Shutdown;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::{GetOutcome, ListEntry, StoreError};
@@ -28,7 +30,7 @@ type OutcomeQueue = Arc<Mutex<Vec<(NamespaceId, Result<AttendOutcome>)>>>;
 
 /// The background loop of one node.
 pub(super) struct Finder {
-    engine: Engine,
+    jobs: Jobs,
     world: World,
     options: BackgroundOptions,
     /// A random id for this process.
@@ -48,7 +50,7 @@ pub(super) struct Finder {
 }
 
 impl Finder {
-    pub(super) fn new(engine: Engine, world: World, options: BackgroundOptions) -> Self {
+    pub(super) fn new(jobs: Jobs, world: World, options: BackgroundOptions) -> Self {
         let now = world.clock.monotonic_ms();
         let interval_ms = options.interval_ms.max(1);
         let mut finder = Self {
@@ -67,7 +69,7 @@ impl Finder {
             next_round_ms: now,
             next_reap_ms: now,
             spread_ms: 0,
-            engine,
+            jobs,
             world,
             options: BackgroundOptions {
                 interval_ms,
@@ -104,7 +106,7 @@ impl Finder {
             tokio::select! {
                 biased;
                 () = stop.triggered() => break,
-                () = self.engine.dirtied(), if may_put => {}
+                () = self.jobs.dirtied(), if may_put => {}
                 () = sleep_ms(wait_ms) => {}
             }
             tokio::select! {
@@ -153,11 +155,11 @@ impl Finder {
     }
 
     fn take_notes(&mut self) {
-        for (id, note) in self.engine.take_dirty_notes() {
+        for (id, note) in self.jobs.take_dirty_notes() {
             self.own_hints.add_note(id, note);
         }
         if !self.own_hints.is_empty() {
-            self.own_hints.reconcile(&self.engine.open_tails());
+            self.own_hints.reconcile(&self.jobs.open_tails());
         }
     }
 
@@ -204,7 +206,7 @@ impl Finder {
     /// Closes idle namespaces, then finds and starts due work.
     async fn run_round(&mut self) {
         if self.options.idle_ms > 0 {
-            self.engine.close_idle(self.options.idle_ms);
+            self.jobs.close_idle(self.options.idle_ms);
         }
         if !self.options.find {
             return;
@@ -212,7 +214,7 @@ impl Finder {
         self.rounds = self.rounds.saturating_add(1);
         if self.now() >= self.next_reap_ms {
             self.next_reap_ms = self.now().saturating_add(self.options.reap_ms);
-            self.engine.reap_soon();
+            self.jobs.catalog.reap_soon();
         }
         self.drain_outcomes();
         match self.list_hints().await {
@@ -324,10 +326,10 @@ impl Finder {
 
     /// Processes each due namespace on an engine task, so that a long flush does not block the loop.
     fn start_due_flushes(&mut self) {
-        if !self.engine.ready() {
+        if !self.jobs.shared.is_ready() {
             return;
         }
-        let tails = self.engine.open_tails();
+        let tails = self.jobs.open_tails();
         for (id, name) in self
             .schedule
             .due_namespaces(self.now(), &tails, self.spread_ms)
@@ -335,7 +337,7 @@ impl Finder {
             self.schedule.mark_in_flight(id, self.rounds);
             let outcomes = Arc::clone(&self.outcomes);
             let on_finish = move |outcome| outcomes.lock().push((id, outcome));
-            self.engine.flush_if_dirty(name, id, on_finish);
+            self.jobs.flush_if_dirty(name, id, on_finish);
         }
     }
 
@@ -344,7 +346,7 @@ impl Finder {
         if !self.sweep.is_active(self.now()) {
             return;
         }
-        let names = match self.sweep.next_names(&self.engine, self.now()).await {
+        let names = match self.sweep.next_names(&self.jobs.catalog, self.now()).await {
             Ok(names) => names,
             Err(error) => return self.report_failure("failed to list names for a sweep", &error),
         };
@@ -358,7 +360,7 @@ impl Finder {
 
     /// Adds a dirty note for a namespace that has unflushed rows but is in no hint.
     async fn note_if_unflushed(&mut self, name: &NamespaceName) -> Result<()> {
-        let Some(unflushed) = self.engine.find_unflushed(name).await? else {
+        let Some(unflushed) = self.jobs.find_unflushed(name).await? else {
             return Ok(());
         };
         let id = unflushed.namespace;
@@ -369,7 +371,7 @@ impl Finder {
         let waited_ms = now.saturating_sub(unflushed.written_at.0).max(0);
         let age_ms = i64::try_from(self.options.flush_age_ms).unwrap_or(i64::MAX);
         let since_ms = i64::try_from(self.now()).unwrap_or(i64::MAX);
-        let note = crate::engine::DirtyNote {
+        let note = crate::namespace::DirtyNote {
             name: name.clone(),
             since_ms: since_ms.saturating_sub(waited_ms.min(age_ms)),
             flushed: unflushed.flushed,

@@ -1,25 +1,38 @@
-//! A node's background loop: publishes hints about its unflushed rows, finds those of other nodes, and closes idle namespaces.
+//! The work that a node does unasked: it finds unflushed rows, runs backfills, purges and scheduled backups, and takes the census.
 //!
-//! Owns: the loop and its state. Must not know: how a flush works, slots, HTTP. Costs one LIST per round and none per namespace.
+//! Owns: the loops and their state. Must not know: how a flush works, slots, HTTP. The finder costs one LIST per round and none per namespace.
 //! Hints are advisory: one that is lost, stale or read by two nodes costs time or a request, never data. Read `finder.rs` first;
 //! `own_hints.rs` and `schedule.rs` make the decisions and do no I/O.
 
+pub(crate) mod backfill;
+mod census;
 mod finder;
 mod own_hints;
 mod schedule;
 mod sweep;
+mod tails;
 #[cfg(test)]
 mod tests;
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use futures::future;
 
-use crate::engine::{Engine, ModelLoading, World};
+use crate::catalog::Catalog;
+use crate::history::backup::Backups;
+use crate::namespace::{NodeState, World};
 use crate::runtime::Shutdown;
+use crate::runtime::clock::within_ms;
 use crate::runtime::tasks::Tasks;
 use crate::types::limits;
+use crate::write::expiry;
+use crate::{ThreadSafe, boxed};
 use finder::Finder;
+
+pub use self::backfill::ModelLoading;
+pub use self::census::Census;
+pub use self::tails::UnflushedTail;
 
 /// Settings of the background loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,36 +71,65 @@ pub struct Background {
     tasks: Tasks,
 }
 
-impl Background {
-    /// Starts the loop. Needs a tokio runtime.
-    pub fn start(engine: Engine, world: World, options: BackgroundOptions) -> Self {
-        Self::start_with(engine, world, options, ModelLoading::AtStart)
+/// The background jobs of a node.
+#[derive(Debug, Clone, ThreadSafe)]
+pub struct Jobs {
+    shared: Arc<NodeState>,
+    catalog: Arc<Catalog>,
+}
+
+impl Jobs {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        Self {
+            shared: Arc::clone(&catalog.shared),
+            catalog: Arc::clone(catalog),
+        }
     }
 
-    pub(crate) fn start_with(
-        engine: Engine,
+    /// Starts all loops. Needs a tokio runtime.
+    pub fn start(
+        &self,
         world: World,
         options: BackgroundOptions,
         loading: ModelLoading,
-    ) -> Self {
+    ) -> Background {
         if loading == ModelLoading::AtStart {
-            engine.shared.models.require_all();
+            self.shared.models.require_all();
         }
         let (stop, tasks) = (Shutdown::new(), Tasks::default());
-        let (maintained, stopped) = (engine.clone(), stop.clone());
+        let jobs = self.clone();
+        let stopped = stop.clone();
         tasks.spawn(async move {
+            let backups = Backups::new(&jobs.catalog);
             let scheduled = future::join3(
-                maintained.run_maintenance(),
-                maintained.run_backups(),
-                maintained.run_models_with(loading),
+                jobs.run_maintenance(),
+                backups.run_schedule(),
+                jobs.run_models_with(loading),
             );
             future::select(pin!(stopped.triggered()), pin!(scheduled)).await;
         });
-        let finder = Finder::new(engine, world, options);
+        let finder = Finder::new(self.clone(), world, options);
         tasks.spawn(finder.run(stop.clone()));
-        Self { stop, tasks }
+        Background { stop, tasks }
     }
 
+    /// Purges what is due in each open namespace, once per maintenance interval, until the engine drains. Cancel safe.
+    #[boxed]
+    pub async fn run_maintenance(&self) {
+        let interval_ms = self.shared.options.maintenance_ms;
+        while interval_ms > 0
+            && within_ms(interval_ms, self.shared.shutdown.triggered())
+                .await
+                .is_none()
+        {
+            for namespace in self.catalog.open_namespaces() {
+                expiry::maintain_or_warn(&namespace).await;
+            }
+        }
+    }
+}
+
+impl Background {
     /// Stops the loop after it has published a final hint. Call it after the engine's `finish`.
     pub async fn finish(&self) {
         self.stop.trigger();

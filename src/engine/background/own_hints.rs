@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::{DirtyNote, OpenTail};
+use super::tails::OpenTail;
 use crate::format::dirty::{DirtyHint, DirtyNamespace};
+use crate::namespace::DirtyNote;
 use crate::types::{NamespaceId, limits};
 
 type Notes = BTreeMap<NamespaceId, DirtyNote>;

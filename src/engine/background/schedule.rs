@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::{AttendOutcome, OpenTail};
+use super::tails::{AttendOutcome, OpenTail};
 use crate::format::dirty::DirtyHint;
 use crate::store::ListEntry;
 use crate::types::{NamespaceId, NamespaceName, limits};

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::engine::Engine;
+use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::types::{NamespaceName, limits};
 
@@ -50,10 +50,10 @@ impl Sweep {
         self.interval_ms > 0 && (self.cursor != SweepCursor::Idle || now_ms >= self.next_ms)
     }
 
-    /// Returns the names to check in this round. Errors: as `Engine::list`; the sweep resumes in the next round.
+    /// Returns the names to check in this round. Errors: as `Catalog::list`; the sweep resumes in the next round.
     pub(super) async fn next_names(
         &mut self,
-        engine: &Engine,
+        catalog: &Catalog,
         now_ms: u64,
     ) -> Result<Vec<NamespaceName>> {
         if self.cursor == SweepCursor::Idle {
@@ -61,7 +61,7 @@ impl Sweep {
             self.cursor = SweepCursor::After(None);
         }
         if let (true, SweepCursor::After(start_after)) = (self.names.is_empty(), &self.cursor) {
-            let page = engine
+            let page = catalog
                 .list("", start_after.as_ref(), NAMES_PER_PAGE)
                 .await?;
             self.names = page.names.into();

@@ -6,7 +6,7 @@ mod schedule;
 
 use uuid::Uuid;
 
-use crate::engine::OpenTail;
+use super::tails::OpenTail;
 use crate::format::dirty::{DirtyHint, DirtyNamespace};
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
 

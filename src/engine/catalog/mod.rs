@@ -3,6 +3,7 @@
 //! Owns: name records and the set of open namespaces. Must not know: queries, write requests.
 //! Read `registry.rs` first, then `name.rs` and `lifecycle.rs`.
 
+mod charge;
 mod fork;
 mod lifecycle;
 pub(crate) mod name;
@@ -19,9 +20,11 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use crate::error::{Code, Error, Result};
 use crate::namespace::{Namespace, NodeState};
+use crate::telemetry::metrics::usage::{Requests, Tally};
 use crate::types::NamespaceName;
 use crate::types::lock::{Mutex, RwLock};
 
+pub(crate) use self::charge::ModelCharge;
 pub use self::name::NamespacePage;
 pub use self::reap::ReapReport;
 pub(crate) use self::reap::birth_name;
@@ -67,6 +70,72 @@ impl Catalog {
             open: RwLock::default(),
             open_locks: Mutex::default(),
             is_reaping: AtomicBool::new(false),
+        }
+    }
+
+    /// Opens the namespace that has a name now.
+    pub(crate) async fn open_live(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
+        self.with_namespace(name, |namespace| async move {
+            namespace.live_view().await.map(|_| namespace)
+        })
+        .await
+    }
+
+    /// Runs `work` on the namespace of a name, again if its handle turns out to be dropped.
+    pub(crate) async fn with_namespace<T: Send + 'static, F>(
+        &self,
+        name: &NamespaceName,
+        work: impl Fn(Arc<Namespace>) -> F + Send + Sync,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        let attempt = || async {
+            let namespace = self.require(name).await?;
+            let result = self.detach(work(Arc::clone(&namespace))).await;
+            Attempt::from_outcome(namespace, result)
+        };
+        self.retry(name, attempt).await
+    }
+
+    /// Runs boxed `work` on its own task, which keeps the futures of its callers small.
+    pub(crate) fn detach<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> impl Future<Output = Result<T>> + Send + '_ {
+        self.shared.run_detached(futures::FutureExt::boxed(work))
+    }
+
+    /// Lists live namespaces in order, `limit` of them after `start_after`. Errors: `Unavailable`. Cancel safe.
+    pub(crate) async fn list(
+        &self,
+        prefix: &str,
+        start_after: Option<&NamespaceName>,
+        limit: usize,
+    ) -> Result<NamespacePage> {
+        let page = name::list(&*self.shared.bucket, prefix, start_after, limit).await;
+        self.shared.inspect_damage(page)
+    }
+
+    /// The number of a name's records: one for each creation and deletion. Opens nothing. Errors: `Unavailable`, `Corrupted`.
+    pub(crate) async fn count_name_records(&self, name: &NamespaceName) -> Result<u64> {
+        Ok(name::find_newest_record(&*self.shared.bucket, name)
+            .await?
+            .0)
+    }
+
+    /// Adds a request to its namespace's tally, if per-namespace metrics are enabled.
+    pub(crate) fn tally(
+        &self,
+        name: &NamespaceName,
+        kind: fn(&mut Requests) -> &mut Tally,
+        seconds: f64,
+        is_error: bool,
+    ) {
+        if self.shared.options.per_namespace_metrics
+            && let Some(namespace) = self.get(name)
+        {
+            namespace.tally(kind, seconds, is_error);
         }
     }
 

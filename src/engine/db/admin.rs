@@ -86,7 +86,7 @@ impl Namespace {
     /// Evicts the namespace from the caches, so that the next query reads from the store.
     pub async fn evict(&self) -> Result<()> {
         let (engine, name) = self.target()?;
-        engine.evict(&name).await
+        engine.admin().evict(&name).await
     }
 
     /// Deletes the namespace with all its documents. It can be [undeleted](Self::undelete) for `gc.undelete_grace_ms`.

@@ -37,31 +37,40 @@ impl Backups {
     /// Errors: `Conflict` if the name is taken.
     pub async fn create(&self, backup: &str) -> Result<BackupReport> {
         let (engine, name) = self.namespace.target()?;
-        engine.create_backup(&name, backup, self.url(), false).await
+        engine
+            .backups()
+            .create(&name, backup, self.url(), false)
+            .await
     }
 
     /// Like [`create`](Self::create), but shares no files with earlier backups.
     pub async fn create_full(&self, backup: &str) -> Result<BackupReport> {
         let (engine, name) = self.namespace.target()?;
-        engine.create_backup(&name, backup, self.url(), true).await
+        engine
+            .backups()
+            .create(&name, backup, self.url(), true)
+            .await
     }
 
     /// Lists the backups, oldest first.
     pub async fn list(&self) -> Result<BackupList> {
         let (engine, name) = self.namespace.target()?;
-        engine.backup_list(&name, self.url()).await
+        engine.backups().list(&name, self.url()).await
     }
 
     /// Compares every file of a backup with its hash. Errors: `Corrupted` naming a file.
     pub async fn verify(&self, backup: &str) -> Result<Backup> {
         let (engine, name) = self.namespace.target()?;
-        engine.verify_backup(&name, backup, self.url()).await
+        engine.backups().verify(&name, backup, self.url()).await
     }
 
     /// Replaces all documents of the namespace with those of a backup, in one commit. Creates the namespace if it is missing.
     pub async fn restore(&self, backup: &str) -> Result<CopyReport> {
         let (engine, name) = self.namespace.target()?;
-        engine.restore_backup(&name, backup, self.url(), None).await
+        engine
+            .backups()
+            .restore(&name, backup, self.url(), None)
+            .await
     }
 
     /// Restores a backup as the new namespace `target`. Errors: `Conflict` if another namespace has that name.
@@ -69,14 +78,15 @@ impl Backups {
         let (engine, name) = self.namespace.target()?;
         let target = NamespaceName::parse(target)?;
         engine
-            .restore_backup(&name, backup, self.url(), Some(&target))
+            .backups()
+            .restore(&name, backup, self.url(), Some(&target))
             .await
     }
 
     /// Deletes a backup, and the files that no other shares.
     pub async fn delete(&self, backup: &str) -> Result<()> {
         let (engine, name) = self.namespace.target()?;
-        engine.delete_backup(&name, backup, self.url()).await
+        engine.backups().delete(&name, backup, self.url()).await
     }
 
     fn url(&self) -> Option<&str> {

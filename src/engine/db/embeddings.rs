@@ -10,7 +10,7 @@ impl Namespace {
     /// Lists the embeddings, with the progress of their backfills.
     pub async fn embeddings(&self) -> Result<Vec<EmbeddingStatus>> {
         let (engine, name) = self.target()?;
-        engine.embeddings(&name).await
+        engine.embeddings().list(&name).await
     }
 
     /// Has a model fill a new vector `attribute` from the text in `source`, also beside another model. Stored texts are embedded in
@@ -21,13 +21,13 @@ impl Namespace {
             attribute: Some(attribute.to_owned()),
             ..EmbedSpec::new(model)
         };
-        engine.add_embedding(&name, source, spec).await
+        engine.embeddings().add(&name, source, spec).await
     }
 
     /// Pauses or resumes the backfill of an embedding, makes it the primary one, or ends it.
     pub async fn update_embedding(&self, attribute: &str, update: EmbeddingUpdate) -> Result<()> {
         let (engine, name) = self.target()?;
-        engine.update_embedding(&name, attribute, update).await
+        engine.embeddings().update(&name, attribute, update).await
     }
 
     /// Compares the first `limit` hits of an embedding with those of the primary one.
@@ -39,7 +39,8 @@ impl Namespace {
     ) -> Result<EmbeddingComparison> {
         let (engine, name) = self.target()?;
         engine
-            .compare_embedding(&name, attribute, queries, limit)
+            .embeddings()
+            .compare(&name, attribute, queries, limit)
             .await
     }
 }

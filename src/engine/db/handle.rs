@@ -140,7 +140,7 @@ impl Namespace {
         E: std::error::Error + Send + Sync + 'static,
     {
         let (engine, name) = self.target()?;
-        let mut bulk = BulkLoad::new(engine, &name);
+        let mut bulk = BulkLoad::new(engine.writer(), &name);
         let count = load::write_batches(&mut bulk, documents).await;
         // A failed flush concerns earlier documents than any other error.
         bulk.flush().await.and(count)

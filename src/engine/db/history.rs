@@ -18,7 +18,10 @@ impl Namespace {
     /// Errors: `Conflict` if this namespace exists.
     pub async fn branch_from(&self, source: &str) -> Result<CopyReport> {
         let (engine, name) = self.target()?;
-        engine.branch(&name, &NamespaceName::parse(source)?).await
+        engine
+            .history()
+            .branch(&name, &NamespaceName::parse(source)?)
+            .await
     }
 
     /// Creates this namespace with its own copies of the files of `source`. The option `remote.allowed_urls` must allow another
@@ -28,7 +31,7 @@ impl Namespace {
     pub async fn copy_from(&self, source: &str, location: Location) -> Result<CopyReport> {
         let (engine, name) = self.target()?;
         let source = NamespaceName::parse(source)?;
-        engine.copy(&name, &source, &location).await
+        engine.history().copy(&name, &source, &location).await
     }
 
     /// Applies the changes that a branch of this namespace has made since the branching or its last merge. A large merge takes
@@ -51,32 +54,35 @@ impl Namespace {
     /// Names the current state, which then stays readable. Errors: `Conflict` if the name is taken.
     pub async fn create_snapshot(&self, snapshot: &str) -> Result<Snapshot> {
         let (engine, name) = self.target()?;
-        engine.create_snapshot(&name, snapshot).await
+        engine.history().create_snapshot(&name, snapshot).await
     }
 
     /// Returns the name of the namespace that this one was branched from, if any.
     pub async fn branch_source(&self) -> Result<Option<String>> {
         let (engine, name) = self.target()?;
-        let source = engine.branch_source(&name).await?;
+        let source = engine.history().branch_source(&name).await?;
         Ok(source.map(|source| source.as_str().to_owned()))
     }
 
     /// Lists the snapshots with their names, oldest first.
     pub async fn snapshots(&self) -> Result<Vec<(String, Snapshot)>> {
         let (engine, name) = self.target()?;
-        engine.snapshots(&name).await
+        engine.history().snapshots(&name).await
     }
 
     /// Deletes a snapshot.
     pub async fn delete_snapshot(&self, snapshot: &str) -> Result<()> {
         let (engine, name) = self.target()?;
-        engine.delete_snapshot(&name, snapshot).await
+        engine.history().delete_snapshot(&name, snapshot).await
     }
 
     /// Replaces all documents with those of a snapshot, in one commit.
     pub async fn restore_snapshot(&self, snapshot: &str) -> Result<CopyReport> {
         let (engine, name) = self.target()?;
-        engine.restore_snapshot(&name, snapshot, None).await
+        engine
+            .history()
+            .restore_snapshot(&name, snapshot, None)
+            .await
     }
 
     /// Restores a snapshot as the new branch `target`. Errors: `Conflict` if another namespace has that name.
@@ -84,6 +90,7 @@ impl Namespace {
         let (engine, name) = self.target()?;
         let target = NamespaceName::parse(target)?;
         engine
+            .history()
             .restore_snapshot(&name, snapshot, Some(&target))
             .await
     }
@@ -104,7 +111,7 @@ impl Namespace {
         if let Some(author) = &undo.author {
             validate_name("author", author)?;
         }
-        engine.undo(&name, &undo).await
+        engine.history().undo(&name, &undo).await
     }
 
     /// Lists the last writes of a document, 1 to 1,000 of them, after `since_point` or as far back as the log is retained.
@@ -119,6 +126,7 @@ impl Namespace {
         check_range("`limit`", 1..=VERSIONS_MAX, limit)?;
         let Literal(id) = id.into();
         engine
+            .history()
             .versions(&name, &id, since_point.as_ref(), limit)
             .await
     }
@@ -136,6 +144,6 @@ impl Namespace {
             dry_run,
             author: None,
         };
-        engine.merge(&name, &merge).await
+        engine.history().merge(&name, &merge).await
     }
 }

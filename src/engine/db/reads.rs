@@ -9,6 +9,7 @@ use super::query::Query;
 use super::validate::check_request;
 use crate::engine::Estimate;
 use crate::error::{Error, Result};
+use crate::query::embed::QueryVectors;
 use crate::query::reply::{QueryResponse, SubqueryResult};
 use crate::query::request::{Aggregate, QueryRequest, Subquery};
 use crate::query::rerank::Rerank;
@@ -81,7 +82,10 @@ impl Namespace {
     ) -> Result<QueryResponse> {
         check_request(request)?;
         let (engine, name) = self.target()?;
-        engine.query_reranked(&name, request, rerank).await
+        let mut vectors = QueryVectors::default();
+        engine
+            .query_with_models(&name, request, Some(rerank), &mut vectors)
+            .await
     }
 
     /// Predicts the cost of a request without running it, from the state that this process last read.

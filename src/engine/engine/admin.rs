@@ -1,25 +1,35 @@
-//! Calls for operators: flushes, garbage collection, the cache and repairs.
+//! Calls for operators: garbage collection, the cache and repairs.
 
-use super::Engine;
+use std::sync::Arc;
+
+use crate::ThreadSafe;
 use crate::boxed;
+use crate::catalog::Catalog;
+use crate::catalog::ReapReport;
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
-use crate::maintain::{self, FlushOutcome, GcReport};
-use crate::namespace::{WarmProgress, not_found};
+use crate::maintain::{self, GcReport};
+use crate::namespace::NodeState;
+use crate::namespace::not_found;
 use crate::query::request::Consistency;
 use crate::read;
 use crate::repair;
 use crate::rows::RowSum;
 use crate::types::{NamespaceName, WalSeq};
 
-impl Engine {
-    /// Flushes all writes acknowledged before this call and waits for completion.
-    ///
-    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no documents are lost. Cancel safe: a started flush continues.
-    #[boxed]
-    pub async fn flush(&self, name: &NamespaceName) -> Result<FlushOutcome> {
-        let flush = |namespace| async move { maintain::flush(&namespace).await };
-        self.with_namespace(name, flush).await
+/// The calls of operators.
+#[derive(Debug, Clone, ThreadSafe)]
+pub struct Admin {
+    shared: Arc<NodeState>,
+    catalog: Arc<Catalog>,
+}
+
+impl Admin {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        Self {
+            shared: Arc::clone(&catalog.shared),
+            catalog: Arc::clone(catalog),
+        }
     }
 
     /// Schedules a flush within seconds for a client waiting for an up-to-date index. Does nothing if the namespace is not
@@ -37,19 +47,7 @@ impl Engine {
     #[boxed]
     pub async fn collect(&self, name: &NamespaceName, dry_run: bool) -> Result<GcReport> {
         let collect = |namespace| async move { maintain::collect(&namespace, dry_run).await };
-        self.with_namespace(name, collect).await
-    }
-
-    /// Starts loading a namespace's files into the cache, as far as they fit, and reports progress. Returns once the newest
-    /// state is in memory. Call it again to poll.
-    ///
-    /// Errors: `NotFound`, `Unavailable`. Cancel safe: a started pass continues.
-    #[boxed]
-    pub async fn warm(&self, name: &NamespaceName) -> Result<WarmProgress> {
-        // Check that the namespace exists, and open it.
-        self.describe(name).await?;
-        let namespace = self.catalog.require(name).await?;
-        Ok(self.warm_everywhere(&namespace))
+        self.catalog.with_namespace(name, collect).await
     }
 
     /// Evicts the files of a namespace from the cache, memory and disk: the next query reads them from the store.
@@ -66,7 +64,7 @@ impl Engine {
     /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.
     #[boxed]
     pub async fn row_sum(&self, name: &NamespaceName) -> Result<(WalSeq, RowSum)> {
-        let namespace = self.open_live(name).await?;
+        let namespace = self.catalog.open_live(name).await?;
         let view = namespace.view_at(Consistency::Strong).await?;
         if view.state.life != Lifecycle::Live {
             return Err(not_found(name));
@@ -75,11 +73,26 @@ impl Engine {
         Ok((view.seq, self.shared.inspect_damage(sum)?))
     }
 
-    /// Rebuilds the index file at key `index` if it is corrupt and still referenced. Returns whether it did. Errors:
-    /// `Corrupted` if the documents are corrupt too, `NotFound`, `Unavailable`, `OutcomeUnknown`.
+    /// Removes namespaces whose grace period is over, oldest first.
+    ///
+    /// With `dry_run`, only counts. Failed removals are logged and left for the next pass. Errors: `Unavailable` if the
+    /// markers cannot be listed. Cancel safe.
     #[boxed]
-    pub async fn rebuild_index(&self, name: &NamespaceName, index: &str) -> Result<bool> {
-        repair::rebuild_index(&self.catalog, name, index).await
+    pub async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
+        self.catalog.reap(dry_run).await
+    }
+
+    /// Marks strays for the next `reap`, or with `dry_run` only counts them. Errors: `Unavailable`; `Corrupted` naming an
+    /// object that cannot be read. Cancel safe.
+    #[boxed]
+    pub async fn mark_strays(&self, dry_run: bool) -> Result<u64> {
+        self.catalog.mark_strays(dry_run).await
+    }
+
+    /// The number of a name's records: one for each creation and deletion. Opens nothing. Errors: `Unavailable`, `Corrupted`.
+    #[boxed]
+    pub async fn count_name_records(&self, name: &NamespaceName) -> Result<u64> {
+        self.catalog.count_name_records(name).await
     }
 
     /// Writes the newest state's manifest and its advisory copies. Errors: `NotFound`, `Unavailable`; `Corrupted` if the

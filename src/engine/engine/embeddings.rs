@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Engine;
-use super::backfill::unembedded_filter;
+use crate::background::backfill::texts::unembedded_filter;
 use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -87,14 +87,20 @@ fn update_batch(
     ))
 }
 
-impl Engine {
+/// The embeddings of namespaces.
+#[derive(Debug, Clone)]
+pub struct Embeddings {
+    pub(super) engine: Engine,
+}
+
+impl Embeddings {
     /// Lists the embeddings by attribute. Reads the ids of the documents that a backfill has left.
     ///
     /// Errors: `NotFound`, `Unavailable`. Cancel safe.
     #[boxed]
-    pub async fn embeddings(&self, name: &NamespaceName) -> Result<Vec<EmbeddingStatus>> {
+    pub async fn list(&self, name: &NamespaceName) -> Result<Vec<EmbeddingStatus>> {
         let attempt = || async {
-            let namespace = self.catalog.require(name).await?;
+            let namespace = self.engine.catalog.require(name).await?;
             let statuses = async {
                 let (view, mut statuses) = (namespace.live_view().await?, Vec::new());
                 for (attribute, embedding) in view.schema.embeddings() {
@@ -118,53 +124,61 @@ impl Engine {
                 }
                 Ok(statuses)
             };
-            let statuses = self.shared.inspect_damage(statuses.await);
+            let statuses = self.engine.shared.inspect_damage(statuses.await);
             Attempt::from_outcome(namespace, statuses)
         };
-        self.catalog.retry(name, attempt).await
+        self.engine.catalog.retry(name, attempt).await
     }
 
     /// Embeds a text attribute, also one that another model embeds already. A backfill follows if there are documents.
     ///
     /// Errors and cancel safety: as `write`.
     #[boxed]
-    pub async fn add_embedding(
-        &self,
-        name: &NamespaceName,
-        source: &str,
-        spec: EmbedSpec,
-    ) -> Result<()> {
-        if self.describe(name).await?.schema.get(source).is_none() {
+    pub async fn add(&self, name: &NamespaceName, source: &str, spec: EmbedSpec) -> Result<()> {
+        if self
+            .engine
+            .describe(name)
+            .await?
+            .schema
+            .get(source)
+            .is_none()
+        {
             let source: String = source.chars().take(200).collect();
             return Err(Error::invalid(format!(
                 "`source`: attribute `{source}` not found"
             )));
         }
         let batch = change_batch(source, EmbedChange::Add(spec));
-        self.write_or_forward(name, batch, None).await.map(drop)
+        self.engine
+            .write_or_forward(name, batch, None)
+            .await
+            .map(drop)
     }
 
     /// Changes the embedding that fills an attribute. Errors: `NotFound`; otherwise, and cancel safety, as `write`.
     #[boxed]
-    pub async fn update_embedding(
+    pub async fn update(
         &self,
         name: &NamespaceName,
         attribute: &str,
         update: EmbeddingUpdate,
     ) -> Result<()> {
         let is_resumed = update == EmbeddingUpdate::SetBackfill(Backfill::Running);
-        let batch = update_batch(&self.describe(name).await?.schema, attribute, update)?;
+        let batch = update_batch(&self.engine.describe(name).await?.schema, attribute, update)?;
         if is_resumed {
             // A job that waits after an error goes on once that is cleared.
             let notes = |state: &State| state.notes_of_backfill_error(attribute, None);
-            maintain::commit_notes(&self.open_live(name).await?, notes).await?;
+            maintain::commit_notes(&self.engine.catalog.open_live(name).await?, notes).await?;
         }
-        self.write_or_forward(name, batch, None).await.map(drop)
+        self.engine
+            .write_or_forward(name, batch, None)
+            .await
+            .map(drop)
     }
 
     /// Runs each query on an embedding and on the primary one of its text. Errors: `NotFound`; as `query`. Cancel safe.
     #[boxed]
-    pub async fn compare_embedding(
+    pub async fn compare(
         &self,
         name: &NamespaceName,
         attribute: &str,
@@ -181,7 +195,7 @@ impl Engine {
                 )));
             }
         }
-        let schema = self.describe(name).await?.schema;
+        let schema = self.engine.describe(name).await?.schema;
         let candidate = find_embedding(&schema, attribute)?;
         let (primary_attribute, primary) = (schema.embedding_of(&candidate.source))
             .filter(|_| candidate.is_secondary)
@@ -211,7 +225,7 @@ impl Engine {
                 ))
             };
             let request = QueryRequest::new(vec![nearest(primary_attribute), nearest(attribute)]);
-            let results = self.query(name, &request).await?.found.into_iter();
+            let results = self.engine.query(name, &request).await?.found.into_iter();
             let mut rankings =
                 results.map(|result| result.into_rows().into_iter().map(|row| row.id).collect());
             let rankings = [(); 2].map(|()| rankings.next().unwrap_or_default());

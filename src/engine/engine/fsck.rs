@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::repair::fsck;
 use crate::types::NamespaceName;
 
-pub use super::backfill::{EmbeddingCheck, VectorFault, VectorFinding, check_embeddings};
+pub use super::embedding_check::{EmbeddingCheck, VectorFault, VectorFinding, check_embeddings};
 pub use crate::repair::fsck::{CheckReport, Finding, QuarantineStatus, Repair, check};
 
 /// Runs `check`, repairs what it can, and checks again if anything changed.

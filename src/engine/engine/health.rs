@@ -1,4 +1,4 @@
-//! The health check and usage figures of a node.
+//! The health check of a node.
 
 use super::Engine;
 use super::describe::Health;
@@ -6,19 +6,8 @@ use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
 use crate::models::ModelState;
-use crate::telemetry::metrics::usage::Usage;
 
 impl Engine {
-    /// Lists the usage of all open namespaces, as this node last saw them.
-    pub fn usage(&self) -> Vec<Usage> {
-        let now_ms = self.shared.clock.monotonic_ms();
-        self.catalog
-            .open_namespaces()
-            .iter()
-            .filter_map(|namespace| namespace.usage(now_ms))
-            .collect()
-    }
-
     /// Reports this node's health. Costs one store read, plus a write if the latest write failed.
     #[boxed]
     pub async fn health(&self) -> Health {
@@ -26,7 +15,7 @@ impl Engine {
         let write_error = self.shared.writable.fault(&self.shared).await;
         let gauges = &self.shared.metrics.namespace;
         let wal = &self.shared.metrics.wal;
-        let usages = self.inventory().usages;
+        let usages = self.census().inventory().usages;
         let models = self.shared.models.states();
         Health {
             segments: usages.iter().map(|usage| usage.segments).sum(),

@@ -1,4 +1,4 @@
-//! Calls that create, delete, restore and reap namespaces.
+//! Calls that create, delete and restore namespaces.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use futures::FutureExt;
 
 use super::Engine;
 use crate::boxed;
-use crate::catalog::{Attempt, ReapReport};
+use crate::catalog::Attempt;
 use crate::error::{Code, ErrorKind, Result};
 use crate::namespace::not_found;
 use crate::repair;
@@ -86,7 +86,7 @@ impl Engine {
             }
         };
         self.catalog.retry(name, attempt).await?;
-        self.census.forget(name);
+        self.census().forget(name);
         Ok(())
     }
 
@@ -110,26 +110,5 @@ impl Engine {
                 .await
         };
         self.shared.run_detached(restoration).await
-    }
-
-    /// Starts a background pass unless one is running. Costs one LIST if nothing was dropped.
-    pub fn reap_soon(&self) {
-        self.catalog.reap_soon();
-    }
-
-    /// Removes namespaces whose grace period is over, oldest first.
-    ///
-    /// With `dry_run`, only counts. Failed removals are logged and left for the next pass. Errors: `Unavailable` if the
-    /// markers cannot be listed. Cancel safe.
-    #[boxed]
-    pub async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
-        self.catalog.reap(dry_run).await
-    }
-
-    /// Marks strays for the next `reap`, or with `dry_run` only counts them. Errors: `Unavailable`; `Corrupted` naming an
-    /// object that cannot be read. Cancel safe.
-    #[boxed]
-    pub async fn mark_strays(&self, dry_run: bool) -> Result<u64> {
-        self.catalog.mark_strays(dry_run).await
     }
 }

@@ -1,62 +1,53 @@
-//! The engine: the public calls of one node.
+//! The engine: a facade of one node, with the common calls and a handle for each other subject.
 //!
-//! Owns: admission, retries and metrics around each call. Must not know: HTTP, JSON, status codes. Read `requests.rs` first.
+//! Owns: admission, retries and metrics around each call. Must not know: HTTP, JSON, status codes. Read `queries.rs` first.
 
 mod admin;
-mod backfill;
-mod backups;
-mod bulk;
-mod census;
 pub mod describe;
-mod distributed;
+mod embedding_check;
 mod embeddings;
-mod expiry;
-mod finder;
-mod fleet;
 pub mod fsck;
 mod health;
-mod history;
-mod iceberg;
 mod lifecycle;
+mod metering;
 mod models;
 mod operations;
-mod requests;
+mod queries;
 mod settings;
 mod stats;
-mod tenancy;
+mod upkeep;
 mod watch;
-mod widen;
 
 use std::sync::Arc;
 
 use self::describe::Description;
-use self::operations::Operations;
 use crate::ThreadSafe;
 use crate::boxed;
-use crate::catalog::{Attempt, Catalog, NamespacePage, name};
+use crate::catalog::{Attempt, Catalog, NamespacePage};
 use crate::error::{Error, ErrorKind, Result};
 use crate::maintain;
 use crate::namespace::NodeState;
 use crate::read;
-use crate::types::document::{SchemaSpec, WriteBatch};
-use crate::types::{NamespaceName, NamespaceSchema};
+use crate::store::Bucket;
+use crate::types::document::{SchemaSpec, WriteBatch, WriteOutcome};
+use crate::types::{Clock, Entropy, NamespaceName, NamespaceSchema};
+use crate::write::{Committer, PaidVectors};
 
-pub use self::backfill::ModelLoading;
-pub use self::bulk::BulkLoad;
-pub use self::embeddings::EmbeddingStatus;
-pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
-pub use self::fleet::{Distribution, PinningStatus, Replication};
-pub use self::operations::{Operation, OperationOutcome, Report};
+pub use self::admin::Admin;
+pub use self::embeddings::{EmbeddingStatus, Embeddings};
+pub use self::metering::UsageMeter;
+pub use self::operations::{Operation, OperationOutcome, Operations, Report};
 pub use self::watch::Progress;
-pub use self::widen::Widener;
+pub use crate::background::{Census, Jobs, ModelLoading, UnflushedTail};
 pub use crate::catalog::ReapReport;
+pub use crate::fleet_member::{Distribution, FleetMember, PinningStatus, Replication};
 pub use crate::format::backup::Backup;
 pub use crate::format::iceberg::Float16Columns;
-pub use crate::history::backup::{BackupList, BackupReport};
+pub use crate::history::backup::{BackupList, BackupReport, Backups};
 pub use crate::history::iceberg::{IcebergOptions, IcebergTable, UnsignedValues};
 pub use crate::history::{
-    Commits, CopyReport, Location, Merge, MergeReport, OnConflict, Undo, UndoReport, Version,
-    Versions,
+    Commits, CopyReport, History, Location, Merge, MergeReport, OnConflict, Undo, UndoReport,
+    Version, Versions,
 };
 pub use crate::lsm::tree_build::{LoadIndexing, TaskOutput, TreeTask};
 pub use crate::lsm::{LoadJob, Segment, Snapshot};
@@ -71,27 +62,178 @@ pub use crate::read::{Estimate, StoreCost};
 pub use crate::rows::Fields;
 pub use crate::rows::raw::datetime as parse_datetime;
 pub use crate::write::bind;
-pub use crate::write::distributed::SegmentWriter;
+pub use crate::write::distributed::{DistributedLoads, SegmentWriter};
+pub use crate::write::{BulkLoad, Widener, Writer};
 
 /// The engine of one node. Cheap to clone.
 #[derive(Debug, Clone, ThreadSafe)]
 pub struct Engine {
     pub(crate) shared: Arc<NodeState>,
     pub(crate) catalog: Arc<Catalog>,
-    operations: Arc<Operations>,
-    census: Arc<census::Census>,
+    handles: Arc<Handles>,
+}
+
+#[derive(Debug, ThreadSafe)]
+struct Handles {
+    writer: Writer,
+    loads: DistributedLoads,
+    history: History,
+    backups: Backups,
+    operations: Operations,
+    fleet: FleetMember,
+    jobs: Jobs,
+    census: Census,
+    metering: UsageMeter,
+    admin: Admin,
 }
 
 impl Engine {
     /// Creates an engine. Makes no store requests.
     pub fn new(world: World, options: EngineOptions) -> Self {
         let shared = Arc::new(NodeState::new(world, options));
+        let catalog = Arc::new(Catalog::new(Arc::clone(&shared)));
+        let handles = Arc::new(Handles {
+            writer: Writer::new(&catalog),
+            loads: DistributedLoads::new(&catalog),
+            history: History::new(&catalog),
+            backups: Backups::new(&catalog),
+            operations: Operations::new(&catalog),
+            fleet: FleetMember::new(&catalog),
+            jobs: Jobs::new(&catalog),
+            census: Census::new(&catalog),
+            metering: UsageMeter::new(&catalog),
+            admin: Admin::new(&catalog),
+        });
         Self {
-            catalog: Arc::new(Catalog::new(Arc::clone(&shared))),
-            operations: Arc::default(),
-            census: Arc::default(),
             shared,
+            catalog,
+            handles,
         }
+    }
+
+    /// The rarer calls of writers, and the means to begin a [`BulkLoad`].
+    pub fn writer(&self) -> &Writer {
+        &self.handles.writer
+    }
+
+    /// Loads that several workers write.
+    pub fn loads(&self) -> &DistributedLoads {
+        &self.handles.loads
+    }
+
+    /// Branches, snapshots and earlier states.
+    pub fn history(&self) -> &History {
+        &self.handles.history
+    }
+
+    /// Backups.
+    pub fn backups(&self) -> &Backups {
+        &self.handles.backups
+    }
+
+    /// Work that outlasts its request.
+    pub fn operations(&self) -> &Operations {
+        &self.handles.operations
+    }
+
+    /// This node among the other servers.
+    pub fn fleet(&self) -> &FleetMember {
+        &self.handles.fleet
+    }
+
+    /// Background jobs.
+    pub fn jobs(&self) -> &Jobs {
+        &self.handles.jobs
+    }
+
+    /// The sizes of all namespaces.
+    pub fn census(&self) -> &Census {
+        &self.handles.census
+    }
+
+    /// Usage metering.
+    pub fn metering(&self) -> &UsageMeter {
+        &self.handles.metering
+    }
+
+    /// The calls of operators.
+    pub fn admin(&self) -> &Admin {
+        &self.handles.admin
+    }
+
+    /// The embeddings of namespaces.
+    pub fn embeddings(&self) -> Embeddings {
+        Embeddings {
+            engine: self.clone(),
+        }
+    }
+
+    /// Enforces the quotas of size, dimension and tokens from `source` on all later changes.
+    pub fn set_quotas(&self, source: Arc<dyn QuotaSource>) {
+        self.shared.quotas.set(source);
+    }
+
+    /// The newest format level that this node may write.
+    pub fn format_level(&self) -> u16 {
+        self.shared.options.format_level
+    }
+
+    /// The store.
+    pub fn bucket(&self) -> &Arc<dyn Bucket> {
+        &self.shared.bucket
+    }
+
+    /// The clock.
+    pub fn clock(&self) -> &Arc<dyn Clock> {
+        &self.shared.clock
+    }
+
+    /// The source of randomness.
+    pub fn entropy(&self) -> &Arc<dyn Entropy> {
+        &self.shared.entropy
+    }
+
+    /// Writes a batch. Resolves once it is durable and visible to every strong read.
+    ///
+    /// By default the first write with documents creates the namespace. Errors: `InvalidRequest` (nothing changed),
+    /// `NotFound` for a write without documents to a missing namespace, `QuotaExceeded`, `Unavailable` (nothing changed),
+    /// `OutcomeUnknown`. Cancel safe: the write may still happen.
+    #[boxed]
+    pub async fn write(
+        &self,
+        name: &NamespaceName,
+        batch: WriteBatch,
+        key: Option<IdempotencyKey>,
+    ) -> Result<WriteOutcome> {
+        self.writer()
+            .write_by(
+                Committer::ThisServer,
+                name,
+                batch,
+                key,
+                &PaidVectors::default(),
+            )
+            .await
+    }
+
+    /// Like `write`, but through the namespace's preferred server if that is another. This node's view may then lack the write until
+    /// its next strong read.
+    #[boxed]
+    pub async fn write_or_forward(
+        &self,
+        name: &NamespaceName,
+        batch: WriteBatch,
+        key: Option<IdempotencyKey>,
+    ) -> Result<WriteOutcome> {
+        self.writer()
+            .write_by(
+                Committer::Preferred,
+                name,
+                batch,
+                key,
+                &PaidVectors::default(),
+            )
+            .await
     }
 
     /// Describes a namespace, strongly consistent. Errors: `NotFound`, `Unavailable`. Cancel safe.
@@ -141,13 +283,12 @@ impl Engine {
         start_after: Option<&NamespaceName>,
         limit: usize,
     ) -> Result<NamespacePage> {
-        let page = name::list(&*self.shared.bucket, prefix, start_after, limit).await;
-        self.shared.inspect_damage(page)
+        self.catalog.list(prefix, start_after, limit).await
     }
 
     /// Whether the engine accepts requests. False while draining.
     pub fn ready(&self) -> bool {
-        !self.shared.shutdown.is_triggered()
+        self.shared.is_ready()
     }
 
     /// Sets `ready` to false, so that load balancers stop sending requests.

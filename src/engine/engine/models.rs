@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use super::Engine;
 use crate::boxed;
-use crate::catalog::Attempt;
+use crate::catalog::{Attempt, ModelCharge};
 use crate::error::{Error, Result};
-use crate::format::usage::Usage;
 use crate::models::{Model, ModelMeter, TextRole, TokenEstimate};
 use crate::namespace::{GrowthPermit, Namespace, View};
 use crate::query::embed::{self, BoundEmbed, Embed, QueryModel, QueryVectors};
@@ -28,54 +27,7 @@ const VECTOR_COPIES: u64 = 3;
 const INCOMPLETE_WARNING: &str =
     "some documents are not embedded yet, and are found only by their words";
 
-/// The meter of a request, which draws on its namespace's quota of tokens, and is added to its usage however the request ends.
-pub(super) struct ModelCharge<'a> {
-    engine: &'a Engine,
-    name: &'a NamespaceName,
-    pub(super) meter: ModelMeter,
-}
-
-impl<'a> ModelCharge<'a> {
-    pub(super) fn new(engine: &'a Engine, name: &'a NamespaceName, is_query: bool) -> Self {
-        let n_sharing = |n_running| engine.claim_quota_share(name, n_running);
-        let quota = engine
-            .shared
-            .quotas
-            .tokens(name, &engine.shared.clock, n_sharing);
-        let meter = ModelMeter::new(name.as_str(), is_query).with_quota(quota);
-        Self {
-            engine,
-            name,
-            meter,
-        }
-    }
-}
-
-impl Drop for ModelCharge<'_> {
-    fn drop(&mut self) {
-        // Older servers could read no usage record with these counters.
-        if self.engine.shared.options.format_level >= Usage::MODELS_LEVEL
-            && let Some(namespace) = self.engine.catalog.get(self.name)
-        {
-            namespace.account.add_models(&self.meter);
-        }
-    }
-}
-
 impl Engine {
-    /// Runs a request, and orders the rows of all its subqueries by a model, as one result.
-    ///
-    /// Errors: as `query`, and those of the model. Cancel safe.
-    pub async fn query_reranked(
-        &self,
-        name: &NamespaceName,
-        request: &QueryRequest,
-        rerank: &Rerank,
-    ) -> Result<QueryResponse> {
-        self.query_with_models(name, request, Some(rerank), &mut QueryVectors::default())
-            .await
-    }
-
     /// Runs a request that may need models. Calls none for a text in `vectors`, and leaves the vectors of its own texts there.
     ///
     /// Errors: as `query`, and those of the models; `Gone` if a text had another model at `since`. Cancel safe.
@@ -103,7 +55,7 @@ impl Engine {
             .growth
             .reserve(name, texts.memory_bytes())
             .await?;
-        let charge = ModelCharge::new(self, name, true);
+        let charge = ModelCharge::new(&self.catalog, name, true);
         let request = if request.explain {
             texts.with_placeholders()
         } else {

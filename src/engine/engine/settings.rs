@@ -24,7 +24,7 @@ impl Engine {
             .commit_settings(name, settings::to_config(change))
             .await?;
         if change.pinning.flatten().is_some() {
-            self.mark_pinned(name).await;
+            self.fleet().mark_pinned(name).await;
         }
         Ok(seq)
     }
@@ -47,6 +47,7 @@ impl Engine {
     #[boxed]
     pub async fn synonyms(&self, name: &NamespaceName) -> Result<Vec<SynonymRule>> {
         let view = self
+            .catalog
             .with_namespace(name, |namespace| async move { namespace.live_view().await })
             .await?;
         let stored_rules = view.state.config.get(SYNONYMS);
@@ -63,6 +64,7 @@ impl Engine {
         let stored_rules = synonyms::encode(rules)?;
         if let Some(stored_rules) = &stored_rules {
             let view = self
+                .catalog
                 .with_namespace(name, |namespace| async move { namespace.live_view().await })
                 .await?;
             synonyms::check_size(stored_rules, &view.schema)?;

@@ -1,11 +1,12 @@
 //! Operations on a namespace's history: copies, restores, backups, merges of branches, undos, the versions of a document, Iceberg tables.
 //!
-//! Owns: other buckets, and reading the log for its writes. Must not know: HTTP, query execution. Read `copy.rs` first, then
+//! Owns: other buckets, and reading the log for its writes. Must not know: HTTP, query execution. Read `handle.rs` first, then `copy.rs` and
 //! `backup/`; `merge.rs` and `undo.rs` each name their own parts.
 
 pub(crate) mod backup;
 mod copy;
 mod fold;
+mod handle;
 pub(crate) mod iceberg;
 mod merge;
 mod reader;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 pub use self::copy::CopyReport;
 pub(crate) use self::copy::{copy_over, copy_to_new, restore_snapshot};
+pub use self::handle::History;
 pub(crate) use self::merge::merge;
 pub use self::merge::{Merge, MergeReport, OnConflict};
 pub use self::remote::Location;

@@ -81,13 +81,12 @@ impl Node {
 
     /// Like [`start_background`](Self::start_background), with a choice of when local models are loaded.
     pub fn start_background_with(&mut self, settings: &Settings, loading: ModelLoading) {
-        let (engine, world) = (self.engine.clone(), self.world.clone());
-        self.background = Some(Background::start_with(
-            engine,
-            world,
-            background_options(settings),
-            loading,
-        ));
+        let options = background_options(settings);
+        self.background = Some(
+            self.engine
+                .jobs()
+                .start(self.world.clone(), options, loading),
+        );
         self.sweeper.spawn(sweep(settings.storage.url.clone()));
     }
 

@@ -42,7 +42,7 @@ fn overlapping() -> Vec<WriteBatch> {
 }
 
 async fn load(engine: &Engine, batches: &[WriteBatch]) -> Result<Vec<WriteOutcome>> {
-    let mut load = BulkLoad::new(engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     for (batch, key) in batches.iter().zip(0..) {
         load.write(
             &Arc::new(batch.clone()),
@@ -71,7 +71,7 @@ async fn interrupted(
     let bucket = memory();
     let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), []));
     let (engine, other) = (loader(faulty.clone(), 1), loader(Arc::clone(&bucket), 2));
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     for batch in batches {
         load.write(&Arc::new(batch.clone()), None)
             .await
@@ -223,7 +223,7 @@ async fn bulk_run_that_falls_back_to_the_log_keeps_values_of_every_type() {
         .await;
         loaded.expect("a load");
         assert_eq!(view(&cold).await.tail.live_rows, 10, "logged");
-        let sum = async |engine: &Engine| engine.row_sum(&name()).await.expect("a sum").1;
+        let sum = async |engine: &Engine| engine.admin().row_sum(&name()).await.expect("a sum").1;
         assert_eq!(sum(&cold).await, sum(&logged(&batches).await).await);
     }
 }
@@ -231,7 +231,7 @@ async fn bulk_run_that_falls_back_to_the_log_keeps_values_of_every_type() {
 #[tokio::test(start_paused = true)]
 async fn load_refuses_a_bad_row_at_once_and_keeps_write_order_across_a_schema_change() {
     let engine = loader(memory(), 1);
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     let one = |row| upsert_json(&json!([row]), None);
     let grown = one(json!({"id": 250, "year": 2, "vector": [1, 2], "new": true}));
     let bad = Arc::new(one(json!({"id": 7, "year": "soon", "vector": [1, 2]})));
@@ -318,7 +318,7 @@ async fn load_that_crashes_at_any_upload_leaves_a_prefix_that_a_rerun_completes(
 #[tokio::test(start_paused = true)]
 async fn compaction_waits_for_the_end_of_a_load_and_load_memory_is_freed() {
     let engine = loader(memory(), 1);
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     for n in 0..20 {
         load.write(&Arc::new(of_year(200 * n..200 * (n + 1), n)), None)
             .await
@@ -359,7 +359,7 @@ async fn slow_load_falls_back_to_the_log() {
             ..EngineOptions::default()
         },
     );
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     for ids in [0..200, 200..210, 210..220, 220..230, 230..240] {
         load.write(&Arc::new(of_year(ids, 1)), None)
             .await
@@ -379,7 +379,7 @@ async fn slow_load_falls_back_to_the_log() {
 #[tokio::test(start_paused = true)]
 async fn stalled_load_commits_its_rows_and_frees_its_memory() {
     let engine = loader(memory(), 1);
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     for ids in [0..200, 200..210] {
         load.write(&Arc::new(of_year(ids, 1)), None)
             .await

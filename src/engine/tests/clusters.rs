@@ -154,7 +154,7 @@ async fn often_searched_vector_codes_become_resident_if_they_fit_with_the_same_r
         let first = answers().await;
         assert_eq!(becomes_whole().await, fit, "{cache_bytes}");
         assert_eq!(answers().await, first);
-        engine.evict(&name()).await.expect("it is there");
+        engine.admin().evict(&name()).await.expect("it is there");
         assert!(!is_whole());
         assert_eq!(answers().await, first);
         assert_eq!(becomes_whole().await, fit, "again");
@@ -281,7 +281,7 @@ async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() 
             assert_eq!(reply.rows, ask(&cold, query).await, "{element}");
             assert_eq!(reply.coverage.store_gets, 0, "{element}");
         }
-        engine.evict(&name()).await.expect("evicted");
+        engine.admin().evict(&name()).await.expect("evicted");
         assert!(reader.resident_vectors(attribute).is_none());
     }
 }

@@ -39,7 +39,7 @@ async fn library(engine: &Engine) -> NamespaceId {
 }
 
 async fn reap(engine: &Engine) -> ReapReport {
-    engine.reap(false).await.expect("a round")
+    engine.admin().reap(false).await.expect("a round")
 }
 
 /// All keys of an incarnation.
@@ -73,7 +73,7 @@ async fn undelete_restores_the_namespace_on_every_engine() {
         // A restored namespace loses its marker.
         let never = keeping(&bucket, 4, 0);
         assert_eq!(
-            never.reap(true).await.expect("a dry run"),
+            never.admin().reap(true).await.expect("a dry run"),
             ReapReport::default()
         );
         assert_eq!(reap(&never).await, ReapReport::default());
@@ -111,7 +111,7 @@ async fn reap_leaves_only_the_birth_record_and_a_manifest_and_frees_the_name() {
     assert_eq!(rows(&stale).await.len(), 3);
     engine.delete(&name()).await.expect("dropped");
     let n_keys = keys_of(&bucket, id).await.len() as u64;
-    let told = engine.reap(true).await.expect("a dry run");
+    let told = engine.admin().reap(true).await.expect("a dry run");
     assert_eq!((told.namespaces, told.objects), (1, n_keys - 1));
     assert_eq!(keys_of(&bucket, id).await.len() as u64, n_keys);
     let reaped = reap(&engine).await;
@@ -299,7 +299,7 @@ async fn delete_undelete_and_reap_survive_store_faults() {
         calm.delete(&name()).await.expect("dropped");
         let reaper = keeping(&faulty, 3, 0);
         for _ in 0..6 {
-            let _ = reaper.reap(false).await;
+            let _ = reaper.admin().reap(false).await;
         }
         let last = keeping(&inner, 4, 0);
         for _ in 0..2 {
@@ -384,8 +384,8 @@ async fn stale_flush_of_a_reaped_namespace_fails_and_leaves_no_stray_slot() {
     let error = stale.flush(&name()).await.expect_err("it is gone");
     assert_eq!(error.code(), Code::NamespaceNotFound);
     stale.finish().await;
-    engine.mark_strays(false).await.expect("a look");
+    engine.admin().mark_strays(false).await.expect("a look");
     reap(&engine).await;
     assert_eq!(keys_of(&bucket, id).await.len(), 2);
-    assert_eq!(engine.mark_strays(true).await.expect("a look"), 0);
+    assert_eq!(engine.admin().mark_strays(true).await.expect("a look"), 0);
 }

@@ -362,7 +362,7 @@ async fn log_of_an_idle_namespace_is_truncated_by_a_later_sweep() {
         .await
         .expect("a put");
     let looker = engine_with(Arc::clone(&bucket), 2, options);
-    let look = async || looker.find_unflushed(&name()).await.expect("a look");
+    let look = async || looker.jobs().find_unflushed(&name()).await.expect("a look");
     assert_eq!(look().await, None);
     assert!(slots().await >= loaded, "not within the hour");
     // Floors within one minute share the first one's marker, so the last has to wait twice.
@@ -558,14 +558,14 @@ async fn polling_client_triggers_a_prompt_but_rate_limited_flush() {
     add(1).await;
     sleep_ms(60_000).await;
     assert_eq!(unindexed().await, 1, "nobody looks");
-    engine.bring_up_to_date(&name());
+    engine.admin().bring_up_to_date(&name());
     sleep_ms(3_000).await;
     assert_eq!(unindexed().await, 0);
 
     // A polling client causes one flush every 30 seconds, not a segment per write.
     add(2).await;
     for _ in 0..25 {
-        engine.bring_up_to_date(&name());
+        engine.admin().bring_up_to_date(&name());
         sleep_ms(1_000).await;
         assert_eq!(unindexed().await, 1);
     }

@@ -85,7 +85,7 @@ async fn long_load_writes_segments_up_to_the_merge_target_and_the_memory() {
     ] {
         let (bucket, budget_bytes) = (memory(), options.bulk_bytes);
         let (engine, _) = loader(Arc::clone(&bucket), options);
-        let mut load = BulkLoad::new(&engine, &name());
+        let mut load = BulkLoad::new(engine.writer(), &name());
         send(&mut load, 0..40).await;
         let sizes = finish(load).await;
         assert_eq!(sizes[..2], [1, 1], "a short load stays small");
@@ -99,7 +99,7 @@ async fn long_load_writes_segments_up_to_the_merge_target_and_the_memory() {
 async fn load_writes_small_segments_while_other_work_holds_the_memory() {
     let (engine, _) = loader(memory(), options());
     let other_work = engine.shared.bulk.try_reserve(BULK_BYTES - (256 << 10), 0);
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     send(&mut load, 0..10).await;
     drop(other_work.expect("free memory"));
     send(&mut load, 10..16).await;
@@ -109,7 +109,7 @@ async fn load_writes_small_segments_while_other_work_holds_the_memory() {
 #[tokio::test(start_paused = true)]
 async fn large_run_that_fills_slowly_is_committed_early_and_the_load_goes_on_with_segments() {
     let (engine, clock) = loader(memory(), options());
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     for number in 0..15 {
         send(&mut load, number..number + 1).await;
         clock.advance_ms(7_000);
@@ -125,7 +125,7 @@ async fn load_goes_on_with_small_segments_after_another_writer_overtakes_a_run()
     let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), []));
     let (engine, _) = loader(faulty.clone(), options());
     let other = engine_on(bucket, 2);
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     send(&mut load, 0..3).await;
     // A large run and then a small one: two small ones would end the segments.
     for numbers in [3..8, 8..9] {
@@ -155,7 +155,7 @@ async fn load_vectors(cache_bytes: u64) -> (Engine, BulkLoad) {
         ..EngineOptions::default()
     };
     let (engine, _) = loader(memory(), options);
-    let mut load = BulkLoad::new(&engine, &name());
+    let mut load = BulkLoad::new(engine.writer(), &name());
     for first_id in (0..12_000).step_by(3_000) {
         let batch = clusters::batch(first_id..first_id + 3_000, 0);
         load.write(&Arc::new(batch), None).await.expect("valid");

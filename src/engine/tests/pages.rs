@@ -206,7 +206,7 @@ async fn idle_past_state_is_evicted_and_reloaded_on_demand() {
     let opened = || metrics.query.past_states_total.get();
     for (advance_ms, expected) in [(0, 0), (200_000, 0), (200_000, 0), (300_000, 1), (0, 1)] {
         clock.advance_ms(advance_ms);
-        engine.close_idle(u64::MAX);
+        engine.jobs().close_idle(u64::MAX);
         let asked = page(all(), 10, Some(cursor.clone()));
         let rows = ids(engine.query(&name(), &asked).await.expect("a page"));
         assert_eq!(rows, [11, 12, 13, 14, 15, 16, 17, 18, 19, 20]);
@@ -285,11 +285,11 @@ async fn log_is_kept_for_history_and_truncated_after_retention_expires() {
         async move { reader.query(&name(), &at(all(), seq)).await }
     };
     assert_eq!(ids(past(2).await.expect("it is kept")), before);
-    writer.find_unflushed(&name()).await.expect("a look");
+    writer.jobs().find_unflushed(&name()).await.expect("a look");
     assert_eq!(slots().await, n_slots, "nothing may go yet");
     // Much later.
     clock.advance_ms(1 << 50);
-    writer.find_unflushed(&name()).await.expect("a look");
+    writer.jobs().find_unflushed(&name()).await.expect("a look");
     assert!(slots().await < n_slots / 2, "of {n_slots}");
     let error = past(3).await.expect_err("it is over");
     assert_eq!(error.code(), Code::StateNotRetained);

@@ -332,7 +332,7 @@ async fn flush_that_meets_a_damaged_footer_works_once_the_index_is_built_again()
         write(&later, delete(&[id])).await;
         flush(&later).await;
     }
-    let collected = later.collect(&name(), false).await.expect("a pass");
+    let collected = later.admin().collect(&name(), false).await.expect("a pass");
     assert!(collected.keys.contains(&key), "{collected:?}");
     later.finish().await;
     assert_eq!(orphans(&bucket).await, Vec::<String>::new());

@@ -70,7 +70,11 @@ async fn accept_loss_restores_service_without_the_corrupt_slots_documents() {
             let key = slots(&bucket).await.swap_remove(at);
             damage(&bucket, &key, place).await;
             let other = engine_on(Arc::clone(&bucket), 2);
-            let lost = other.accept_loss(&name()).await.expect("it reads on");
+            let lost = other
+                .admin()
+                .accept_loss(&name())
+                .await
+                .expect("it reads on");
             assert_eq!(lost, [key]);
             let lost = at as u64 + 3;
             let mut expected: Vec<(u64, i64)> = (1..=5).map(|id| (id, id as i64 * 10)).collect();
@@ -79,7 +83,11 @@ async fn accept_loss_restores_service_without_the_corrupt_slots_documents() {
             write(&other, upsert([(lost as i64, 7)])).await;
             flush(&other).await;
             assert_eq!(rows(&engine_on(Arc::clone(&bucket), 3)).await.len(), 5);
-            let nothing = other.accept_loss(&name()).await.expect("it is whole");
+            let nothing = other
+                .admin()
+                .accept_loss(&name())
+                .await
+                .expect("it is whole");
             assert!(nothing.is_empty());
         }
     }
@@ -170,7 +178,7 @@ async fn losing_any_slot_loses_at_most_one_slots_documents() {
                 let (bucket, _) = store(bytes_max).await;
                 spoil(&bucket, key, missing).await;
                 let other = engine_on(Arc::clone(&bucket), 2);
-                let lost = other.accept_loss(&name()).await;
+                let lost = other.admin().accept_loss(&name()).await;
                 let lost = lost.unwrap_or_else(|error| panic!("{case}: {error}"));
                 let left = rows(&other).await.len();
                 // The loss of the last slot is undetectable.

@@ -10,6 +10,7 @@ async fn usage_tracks_rows_and_segments_and_matches_stored_bytes_after_a_flush()
     let engine = engine_on(Arc::clone(&bucket), 1);
     let counts = || {
         engine
+            .census()
             .usage()
             .iter()
             .map(|usage| (usage.rows, usage.segments))
@@ -23,7 +24,7 @@ async fn usage_tracks_rows_and_segments_and_matches_stored_bytes_after_a_flush()
     assert_eq!(counts(), [(3, 2)]);
     let (listed, usage) = (
         bucket.list("ns/", None, None).await.expect("a listing"),
-        engine.usage().remove(0),
+        engine.census().usage().remove(0),
     );
     let stored = |part| {
         listed
@@ -39,7 +40,7 @@ async fn usage_tracks_rows_and_segments_and_matches_stored_bytes_after_a_flush()
     engine.compact(&name(), false).await.expect("a merge");
     assert_eq!(counts(), [(3, 1)]);
     assert!(
-        !render(&engine.usage())
+        !render(&engine.census().usage())
             .expect("a page")
             .contains(name().as_str()),
         "off by default"
@@ -70,7 +71,7 @@ async fn metrics_name_the_twenty_busiest_namespaces_weighted_by_recency() {
             .expect("a commit");
     };
     let unnamed = || {
-        let page = render(&engine.usage()).expect("a page");
+        let page = render(&engine.census().usage()).expect("a page");
         (0..22)
             .filter(|n| !page.contains(&format!("namespace=\"n{n}\"")))
             .collect::<Vec<_>>()

@@ -184,7 +184,11 @@ async fn collect_garbage(engine: &Engine) {
     // A pass may only release what the next one deletes.
     for _ in 0..2 {
         sleep_ms(SETTLED_MS).await;
-        engine.collect(&name(), false).await.expect("a pass");
+        engine
+            .admin()
+            .collect(&name(), false)
+            .await
+            .expect("a pass");
     }
 }
 

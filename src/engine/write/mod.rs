@@ -2,7 +2,7 @@
 //!
 //! Requests that arrive while a commit is in flight form the next group. A group is evaluated against the newest known state,
 //! request by request, and becomes one slot. The commit runs on its own task, so a client that disconnects cannot leave it half
-//! done. Read `group.rs` next, then `stage.rs`, `gather.rs`, `commit.rs`.
+//! done. `writer.rs` is the entry. Read `group.rs` next, then `stage.rs`, `gather.rs`, `commit.rs`.
 
 mod authors;
 pub mod bind;
@@ -12,6 +12,7 @@ mod commit;
 mod creation;
 pub(crate) mod distributed;
 pub(crate) mod embed;
+pub(crate) mod expiry;
 mod forward;
 mod gather;
 mod group;
@@ -26,7 +27,9 @@ mod stage;
 #[cfg(test)]
 mod tests;
 mod vectors;
-pub(crate) mod widen;
+mod widen;
+mod widener;
+mod writer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,11 +50,14 @@ use crate::types::WalSeq;
 use crate::types::document::WriteOutcome;
 
 pub(crate) use self::authors::{MODEL_AUTHOR, Selection};
-pub(crate) use self::bulk::{Run, RunBuffer, commit_run, draft_segment, needs_log};
+pub use self::bulk::BulkLoad;
 pub(crate) use self::creation::{FirstWrite, check_first_write, may_create};
 pub(crate) use self::forward::forward;
 pub(crate) use self::replace::{Replacement, replace};
 pub(crate) use self::vectors::PaidVectors;
+pub use self::widener::Widener;
+pub(crate) use self::writer::Committer;
+pub use self::writer::Writer;
 
 /// Writes one request: resolves once it is durable and visible to every strong read.
 ///

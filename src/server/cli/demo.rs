@@ -44,7 +44,7 @@ impl Demo {
             (Ok(description), Some(model))
                 if description.schema.embedding_of("title").is_none() =>
             {
-                engine.add_embedding(&name, "title", model).await
+                engine.embeddings().add(&name, "title", model).await
             }
             (Ok(_), _) => Ok(()),
             (Err(error), model) if error.kind() == ErrorKind::NotFound => {

@@ -24,7 +24,7 @@ impl EmbeddedService {
         adapt_settings(&mut settings);
         let node_parts = Parts::open(&settings).await?;
         let mut node = Node::open(&settings, &node_parts).await?;
-        node.engine().join_queues();
+        node.engine().fleet().join_queues();
         let service_parts = ServiceParts::open(&node, &settings).await?;
         node.start_background_with(&settings, ModelLoading::OnFirstUse);
         let (tasks, tenancy) = (

@@ -168,7 +168,7 @@ async fn for_each_namespace(
 
 /// Prints a namespace's checksum. A failure does not stop the others: the check has already reported it.
 async fn print_sum(engine: &Engine, name: &NamespaceName) {
-    match engine.row_sum(name).await {
+    match engine.admin().row_sum(name).await {
         Ok((seq, sum)) => println!(
             "sum       {name}: {} documents at {seq}, {:032x}",
             sum.rows, sum.sum

@@ -48,8 +48,8 @@ async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
             None => break,
         }
     }
-    let n_strays = engine.mark_strays(dry_run).await?;
-    let reap_report = engine.reap(dry_run).await?;
+    let n_strays = engine.admin().mark_strays(dry_run).await?;
+    let reap_report = engine.admin().reap(dry_run).await?;
     let delete_verb = delete_verb(dry_run);
     let GcReport {
         objects,
@@ -83,7 +83,7 @@ async fn collect(
     dry_run: bool,
     total_report: &mut GcReport,
 ) -> Result<()> {
-    let report = engine.collect(name, dry_run).await?;
+    let report = engine.admin().collect(name, dry_run).await?;
     if dry_run {
         for key in &report.keys {
             println!("{key}");

@@ -107,7 +107,7 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     let (background_tasks, background_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
     background_tasks.spawn(async move { background_tenancy.run().await });
     let (fleet_tasks, engine) = (Tasks::default(), node.engine().clone());
-    fleet_tasks.spawn(async move { engine.run_fleet().await });
+    fleet_tasks.spawn(async move { engine.fleet().run().await });
     let has_stopped = tokio::select! {
         _ = &mut server => true,
         () = signals => false,
@@ -117,11 +117,11 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     // One deadline covers in-flight requests, the work they started, dirty hints, disk cache writes and usage.
     let finish_shutdown = async {
         let open_requests = OptionFuture::from((!has_stopped).then_some(server));
-        futures::join!(node.engine().hand_over(), open_requests);
+        futures::join!(node.engine().fleet().hand_over(), open_requests);
         peer_connections.join_all().await;
         node.finish().await;
         drop(fleet_tasks);
-        node.engine().leave_fleet().await;
+        node.engine().fleet().leave().await;
         tenancy.finish().await;
     };
     if within_ms(grace_ms, finish_shutdown).await.is_none() {
@@ -148,7 +148,7 @@ async fn join_fleet(
             Tls::load(&settings.tls).await?,
             Arc::clone(&node.world().clock),
         );
-        node.engine().join_fleet(record, Arc::new(client)).await;
+        node.engine().fleet().join(record, Arc::new(client)).await;
     }
     Ok(identity)
 }

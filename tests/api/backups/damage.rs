@@ -20,7 +20,7 @@ fn hourly(options: &mut EngineOptions) {
 /// Runs the schedule in its next interval, and returns the names of the backups.
 async fn next_hour(rig: &Rig) -> Vec<String> {
     rig.clock.advance_ms(HOUR_MS);
-    rig.engine.back_up_all().await.expect("lists");
+    rig.engine.backups().back_up_all().await.expect("lists");
     names(rig, "t").await
 }
 

@@ -175,7 +175,7 @@ async fn backups_taken_during_writes_and_compactions_restore_to_their_seq() {
         rig.ok("DELETE", "/v2/namespaces/t?purge=true", Value::Null)
             .await;
         rig.restart().await;
-        rig.engine.reap(false).await.expect("reaps");
+        rig.engine.admin().reap(false).await.expect("reaps");
         assert_eq!(rig.keys("/seg/").await, Vec::<String>::new());
         for (name, seq) in positions {
             let path = format!("backups/{name}/restore");

@@ -150,10 +150,14 @@ async fn perform(rig: &Rig, steps: &[Step]) {
             Undelete => rig.engine.undelete(&name).await.expect("an undelete"),
             Purge => delete("/v2/namespaces/t?purge=true").await,
             DeleteTenant => rig.engine.retire(&name).await.expect("a deletion"),
-            Reap => drop(rig.engine.reap(false).await.expect("a pass")),
+            Reap => drop(rig.engine.admin().reap(false).await.expect("a pass")),
             Compact => {
                 rig.post("compact").await;
-                rig.engine.collect(&name, false).await.expect("a pass");
+                rig.engine
+                    .admin()
+                    .collect(&name, false)
+                    .await
+                    .expect("a pass");
             }
             Snapshot => drop(rig.ok("POST", "snapshots", json!({"name": "s"})).await),
             Branch => drop(

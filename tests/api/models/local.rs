@@ -7,8 +7,9 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::{StatusCode, Uri};
 use axum::response::AppendHeaders;
-use elacsym::background::{Background, BackgroundOptions};
+use elacsym::background::BackgroundOptions;
 use elacsym::config::{ModelApi, ModelSettings, PoolingMode};
+use elacsym::engine::ModelLoading;
 use elacsym::engine::World;
 use elacsym::runtime::clock::sleep_ms;
 use elacsym::runtime::{ComputePool, SeededEntropy};
@@ -414,7 +415,10 @@ async fn server_is_not_ready_until_its_local_models_run() {
         compute: Arc::new(ComputePool::inline()),
         metrics: Arc::clone(&rig.metrics),
     };
-    let _background = Background::start(rig.engine.clone(), world, BackgroundOptions::default());
+    let _background =
+        rig.engine
+            .jobs()
+            .start(world, BackgroundOptions::default(), ModelLoading::AtStart);
     rig.refused("GET", "/ready", Value::Null, 503, "model `maker/tiny`")
         .await;
     assert_includes(

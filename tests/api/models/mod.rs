@@ -94,7 +94,7 @@ async fn with_backfills<T>(rig: &Rig, event: impl Future<Output = T>) -> T {
     tokio::select! {
         biased;
         output = event => output,
-        () = rig.engine.run_models() => panic!("the server has stopped"),
+        () = rig.engine.jobs().run_models() => panic!("the server has stopped"),
     }
 }
 

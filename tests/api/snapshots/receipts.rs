@@ -84,7 +84,7 @@ async fn undo_voids_only_idempotency_keys_of_its_author_and_range_including_runs
     let write = async |number, batch| rig.engine.write(&name, batch, key(number)).await;
     let since = write(1, batch(1..2, "ann")).await.expect("a write").seq;
     write(2, batch(2..3, "bob")).await.expect("a write");
-    let mut load = BulkLoad::new(&rig.engine, &name);
+    let mut load = BulkLoad::new(rig.engine.writer(), &name);
     for (number, ids) in [(3, 1_000..2_000), (4, 2_000..2_010)] {
         let batch = Arc::new(batch(ids, "ann"));
         load.write(&batch, key(number)).await.expect("a batch");
@@ -99,7 +99,11 @@ async fn undo_voids_only_idempotency_keys_of_its_author_and_range_including_runs
         until: Some(Point::from(until)),
         ..Undo::default()
     };
-    rig.engine.undo(&name, &undo).await.expect("an undo");
+    rig.engine
+        .history()
+        .undo(&name, &undo)
+        .await
+        .expect("an undo");
     let mut refused = Vec::new();
     for number in 1..=5 {
         let repeated = write(number, batch(9..10, "ann")).await;

@@ -77,12 +77,13 @@ async fn idle_feeds_of_a_namespace_share_one_poll_that_counts_as_no_query() {
     let mut requests = Vec::new();
     for n_feeds in [1, 10] {
         let rig = Rig::new();
-        rig.engine.meter_usage();
+        rig.engine.metering().meter_usage();
         rig.write(json!({"upsert_rows": [{"id": 1}]})).await;
         let mut feeds = join_all((0..n_feeds).map(|_| follow(&rig, 9))).await;
         join_all(feeds.iter_mut().map(next_rows)).await;
         let n_queries = || {
             rig.engine
+                .metering()
                 .take_usage()
                 .values()
                 .map(|usage| usage.queries)

@@ -99,7 +99,13 @@ async fn racing_full_backups_obey_the_quota_without_blocking_scheduled_backups()
     let [server, _] = &servers;
     server.replace_large(2).await;
     server.rig.clock.advance_ms(1_000);
-    server.rig.engine.back_up_all().await.expect("lists");
+    server
+        .rig
+        .engine
+        .backups()
+        .back_up_all()
+        .await
+        .expect("lists");
     let listed = server.below(OPERATOR, "GET", "backups", Value::Null).await;
     assert_eq!(listed.ok()["backups"][0]["name"], "auto-20260101T000000Z");
 }
@@ -125,7 +131,7 @@ async fn tenant_with_a_storage_quota_retains_only_its_last_deleted_incarnation()
             undelete().await;
             server.admin("DELETE", WRITE, Value::Null).await;
         }
-        server.rig.engine.reap(false).await.expect("reaps");
+        server.rig.engine.admin().reap(false).await.expect("reaps");
         assert_eq!(server.rig.keys(".parquet").await.len(), 1, "{id}");
     }
     undelete().await;
@@ -207,7 +213,7 @@ async fn buffered_run_of_a_load_obeys_a_quota_that_is_set_meanwhile() {
     let server = Server::on_options(|options| options.bulk_bytes = 192 << 10).await;
     server.create("t", json!({})).await;
     let name = NamespaceName::parse("t").expect("a name");
-    let mut load = BulkLoad::new(&server.rig.engine, &name);
+    let mut load = BulkLoad::new(server.rig.engine.writer(), &name);
     for ids in [0..1_000, 1_000..1_005, 1_005..1_020] {
         let document = |id| Document {
             id: RawValue::Int(id),

@@ -388,7 +388,7 @@ async fn backfill_waits_for_its_tokens() {
             server.rig.clock.advance_ms(20);
         }
     };
-    select(pin!(server.rig.engine.run_models()), pin!(steps)).await;
+    select(pin!(server.rig.engine.jobs().run_models()), pin!(steps)).await;
     assert_eq!(provider.take_texts(), ["one", "two"]);
     server
         .query(OPERATOR, nearest("x"))

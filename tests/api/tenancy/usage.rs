@@ -70,7 +70,7 @@ async fn store_traffic_is_attributed_to_its_namespace_and_priced() {
     let mut first =
         Server::with(|settings| settings.usage = from_options(prices).expect("prices").usage).await;
     first.write(upsert([0])).await.ok();
-    first.rig.engine.take_usage();
+    first.rig.engine.metering().take_usage();
     let before = first.rig.store.snapshot();
     first.write(upsert(1..2_000)).await.ok();
     let (written, usage) = (
@@ -78,6 +78,7 @@ async fn store_traffic_is_attributed_to_its_namespace_and_priced() {
         first
             .rig
             .engine
+            .metering()
             .take_usage()
             .into_values()
             .next()
@@ -104,11 +105,11 @@ async fn store_traffic_is_attributed_to_its_namespace_and_priced() {
     let cold = first.another().await;
     cold.admin("GET", "/v1/namespaces/t/schema", Value::Null)
         .await;
-    cold.rig.engine.take_usage();
+    cold.rig.engine.metering().take_usage();
     let found = cold
         .admin("POST", "/v2/namespaces/branch/query", all_rows())
         .await;
-    let usage = cold.rig.engine.take_usage();
+    let usage = cold.rig.engine.metering().take_usage();
     let read: Vec<_> = usage
         .iter()
         .map(|(name, usage)| (name.as_str(), json!(usage.store_bytes_read)))

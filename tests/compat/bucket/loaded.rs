@@ -29,13 +29,20 @@ pub(super) async fn write(server: &Server) {
     };
     send(json!({"upsert_rows": [{"id": 1, "n": 0}, {"id": 2, "n": 0}]})).await;
     let (engine, name) = (&server.engine, NamespaceName::parse(NAME).expect("a name"));
-    let (job, mut segments) = (engine.begin_load(&name).await.expect("a claim"), Vec::new());
+    let (job, mut segments) = (
+        engine.loads().begin(&name).await.expect("a claim"),
+        Vec::new(),
+    );
     for batch in [batch([2, 3], 1), batch([3, 4], 2)] {
-        let mut writer = engine.segment_writer(&name, &job).await.expect("a writer");
+        let mut writer = engine
+            .loads()
+            .segment_writer(&name, &job)
+            .await
+            .expect("a writer");
         writer.write(batch).await.expect("valid rows");
         segments.extend(writer.finish().await.expect("a segment"));
     }
-    let commit = engine.commit_load(&name, &job, segments).await;
+    let commit = engine.loads().commit(&name, &job, segments).await;
     commit.expect("a commit");
     send(json!({"patch_rows": [{"id": 4, "n": 3}]})).await;
 }

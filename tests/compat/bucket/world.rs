@@ -190,7 +190,7 @@ impl Server {
     pub(super) async fn collect(&self, name: &str) {
         let name = NamespaceName::parse(name).expect("a legal name");
         for _ in 0..2 {
-            let collected = self.engine.collect(&name, false).await;
+            let collected = self.engine.admin().collect(&name, false).await;
             collected.expect("a pass");
         }
     }

@@ -50,8 +50,11 @@ impl Simulation {
         let engine = &node.engine;
         for name in names.iter().copied() {
             found.backups.retain(|(of, _), _| of != name);
-            for (label, _) in must("list backups", engine.backups(name, None).await)? {
-                must("verify", engine.verify_backup(name, &label, None).await)?;
+            for (label, _) in must(
+                "list backups",
+                engine.backups().list_readable(name, None).await,
+            )? {
+                must("verify", engine.backups().verify(name, &label, None).await)?;
                 let key = (name.clone(), label);
                 found.backups.insert(
                     key.clone(),
@@ -71,7 +74,7 @@ impl Simulation {
                     .namespaces
                     .insert(name.clone(), must("read", documents)?),
             };
-            for (label, _) in must("list snapshots", engine.snapshots(name).await)? {
+            for (label, _) in must("list snapshots", engine.history().snapshots(name).await)? {
                 let documents = must(
                     "read a snapshot",
                     read(engine, name, Some(Point::Snapshot(label.as_str().into()))).await,
@@ -102,7 +105,7 @@ impl Simulation {
         for name in self.expected.namespaces.keys() {
             must(
                 "write a manifest",
-                self.keeper.engine.write_manifest(name).await,
+                self.keeper.engine.admin().write_manifest(name).await,
             )?;
         }
         self.only_needed_files_are_left()?;
@@ -112,7 +115,8 @@ impl Simulation {
             must(
                 "restore",
                 engine
-                    .restore_backup(name, label, None, Some(&target))
+                    .backups()
+                    .restore(name, label, None, Some(&target))
                     .await,
             )?;
             if must("read", read(&engine, &target, None).await)? != *documents {
@@ -123,7 +127,7 @@ impl Simulation {
             must("purge", engine.purge(&target).await)?;
             must(
                 "delete a backup",
-                engine.delete_backup(name, label, None).await,
+                engine.backups().delete(name, label, None).await,
             )?;
         }
         for name in std::mem::take(&mut self.expected).namespaces.keys() {
@@ -175,11 +179,11 @@ impl Simulation {
             sleep_ms(2 * HOUR_MS + SETTLE_MS).await;
             // Only a request that arrives later than the grace period leaves something without a marker.
             if self.options.gc.undelete_grace_ms < SETTLE_MS {
-                must("look for strays", engine.mark_strays(false).await)?;
+                must("look for strays", engine.admin().mark_strays(false).await)?;
             }
-            must("reap", engine.reap(false).await)?;
+            must("reap", engine.admin().reap(false).await)?;
             for name in self.expected.namespaces.keys() {
-                must("collect", engine.collect(name, false).await)?;
+                must("collect", engine.admin().collect(name, false).await)?;
             }
             n_idle = if self.footprint() == before {
                 n_idle + 1
@@ -230,7 +234,8 @@ impl Simulation {
             let _ = self
                 .keeper
                 .engine
-                .delete_backup(&NamespaceName::parse(name).expect("a name"), "none", None)
+                .backups()
+                .delete(&NamespaceName::parse(name).expect("a name"), "none", None)
                 .await;
         }
     }

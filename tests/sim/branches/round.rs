@@ -37,26 +37,40 @@ impl Call {
         } = self;
         match self.operation {
             Operation::Branch if self.is_of_snapshot => engine
+                .history()
                 .restore_snapshot(source, label, Some(other))
                 .await
                 .map(drop),
-            Operation::Branch => engine.branch(other, source).await.map(drop),
-            Operation::Copy => engine.copy(other, source, &Location::Own).await.map(drop),
-            Operation::Snapshot => engine.create_snapshot(source, label).await.map(drop),
-            Operation::DeleteSnapshot => engine.delete_snapshot(source, label).await,
-            Operation::RestoreSnapshot => {
-                engine.restore_snapshot(source, label, None).await.map(drop)
-            }
-            Operation::Backup => engine
-                .create_backup(source, label, None, false)
+            Operation::Branch => engine.history().branch(other, source).await.map(drop),
+            Operation::Copy => engine
+                .history()
+                .copy(other, source, &Location::Own)
                 .await
                 .map(drop),
-            Operation::DeleteBackup => engine.delete_backup(source, label, None).await,
+            Operation::Snapshot => engine
+                .history()
+                .create_snapshot(source, label)
+                .await
+                .map(drop),
+            Operation::DeleteSnapshot => engine.history().delete_snapshot(source, label).await,
+            Operation::RestoreSnapshot => engine
+                .history()
+                .restore_snapshot(source, label, None)
+                .await
+                .map(drop),
+            Operation::Backup => engine
+                .backups()
+                .create(source, label, None, false)
+                .await
+                .map(drop),
+            Operation::DeleteBackup => engine.backups().delete(source, label, None).await,
             Operation::RestoreBackup => engine
-                .restore_backup(source, label, None, None)
+                .backups()
+                .restore(source, label, None, None)
                 .await
                 .map(drop),
             Operation::Merge => engine
+                .history()
                 .merge(
                     source,
                     &Merge {
@@ -69,8 +83,8 @@ impl Call {
                 .await
                 .map(drop),
             Operation::Drop => engine.delete(source).await,
-            Operation::Reap => engine.reap(false).await.map(drop),
-            Operation::Collect => engine.collect(other, false).await.map(drop),
+            Operation::Reap => engine.admin().reap(false).await.map(drop),
+            Operation::Collect => engine.admin().collect(other, false).await.map(drop),
             Operation::Expire => engine.expire(source).await.map(drop),
         }
     }
@@ -191,9 +205,9 @@ impl Simulation {
         sleep_ms(self.below(300) as u64).await;
         if self.below(2) == 0 {
             let _ = engine.compact(&call.source, false).await;
-            let _ = engine.collect(&call.source, false).await;
+            let _ = engine.admin().collect(&call.source, false).await;
         }
-        let _ = engine.reap(false).await;
+        let _ = engine.admin().reap(false).await;
     }
 
     /// Creates what an operation needs. Returns it with the contents that it leads to.
@@ -246,6 +260,7 @@ impl Simulation {
                     "delete the merge base",
                     self.keeper
                         .engine
+                        .history()
                         .delete_snapshot(&call.other, "merge-base")
                         .await,
                 )?;

@@ -101,7 +101,7 @@ async fn undelete(client: &Client, history: &History) {
 
 /// Reaps deleted namespaces, as every server does periodically.
 async fn reap(client: &Client) {
-    let reaped = client.call(async |engine: Engine| engine.reap(false).await);
+    let reaped = client.call(async |engine: Engine| engine.admin().reap(false).await);
     let reaped = reaped.await;
     client.note(format_args!("reaps: {reaped:?}"));
 }

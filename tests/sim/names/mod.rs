@@ -204,10 +204,12 @@ async fn nothing_is_left(world: &World, store: &Store, sweeper: &Client) {
     for _ in 0..ROUNDS {
         // Over HTTP the log of a namespace that has ended stays for an hour.
         sleep_ms(HOUR_MS + SETTLE_MS).await;
-        let marked = sweeper.call(async |engine| engine.mark_strays(false).await);
+        let marked = sweeper.call(async |engine| engine.admin().mark_strays(false).await);
         let strays = must(sweeper, "look for strays", marked.await).await;
         world.count_many("name: strays", strays.unwrap_or_default());
-        let reaped = sweeper.call(async |engine| engine.reap(false).await).await;
+        let reaped = sweeper
+            .call(async |engine| engine.admin().reap(false).await)
+            .await;
         must(sweeper, "reap", reaped).await;
     }
     let mut kept: BTreeMap<String, Vec<String>> = BTreeMap::new();

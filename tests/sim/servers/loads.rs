@@ -68,7 +68,7 @@ fn vector_index_files(servers: &Servers) -> BTreeSet<String> {
 fn load_beside_an_indexer_writes_large_segments_that_outlive_the_loader_and_get_an_index() {
     in_virtual_time(async {
         let (servers, mut commit_sizes) = (start(9).await, Vec::new());
-        let mut load = BulkLoad::new(&servers.nodes[0].engine, &name_of(1));
+        let mut load = BulkLoad::new(servers.nodes[0].engine.writer(), &name_of(1));
         send_all(&servers, &mut load, &mut commit_sizes).await;
         load.flush().await.expect("a load");
         let has_large_run = commit_sizes.iter().any(|rows| *rows > 5 * BATCH_ROWS);
@@ -89,7 +89,7 @@ fn killed_load_leaves_its_first_batches_whole_and_loses_no_commit() {
     for kill_after_ms in (9_000..21_000).step_by(750) {
         in_virtual_time(async move {
             let (servers, mut commit_sizes) = (start(kill_after_ms).await, Vec::new());
-            let mut load = BulkLoad::new(&servers.nodes[0].engine, &name_of(1));
+            let mut load = BulkLoad::new(servers.nodes[0].engine.writer(), &name_of(1));
             tokio::select! {
                 biased;
                 () = sleep_ms(kill_after_ms) => servers.nodes[0].crash(&servers.world),

@@ -150,7 +150,12 @@ impl Servers {
     }
 
     fn status_of(&self, node: usize) -> ReplicaStatus {
-        let peers = self.nodes[0].engine.replication().expect("a fleet").peers;
+        let peers = self.nodes[0]
+            .engine
+            .fleet()
+            .replication()
+            .expect("a fleet")
+            .peers;
         peers
             .iter()
             .find(|peer| peer.record.host == self.nodes[node].label)
@@ -253,7 +258,10 @@ fn commit_of_a_quiet_server_is_reported_within_two_rounds_of_pings() {
     on_quiet_servers(async |servers| {
         // The bytes that each server has committed, as the others know them.
         let reported_bytes = || {
-            let views = servers.nodes.iter().map(|node| node.engine.replication());
+            let views = servers
+                .nodes
+                .iter()
+                .map(|node| node.engine.fleet().replication());
             let peers = views.flat_map(|view| view.expect("a fleet").peers.to_vec());
             peers
                 .map(|peer| peer.report().stats.bytes_sent)
@@ -332,7 +340,12 @@ fn replica_is_syncing_in_a_burst_then_connected_and_disconnected_when_it_stalls(
 fn quota_is_divided_among_the_servers_that_get_requests_or_do_not_answer() {
     in_virtual_time(async {
         let servers = Servers::start(6, &[All; 3]).await;
-        let n_sharing = |node: usize| servers.nodes[node].engine.claim_quota_share(&name_of(0), 3);
+        let n_sharing = |node: usize| {
+            servers.nodes[node]
+                .engine
+                .fleet()
+                .claim_quota_share(&name_of(0), 3)
+        };
         assert_eq!(n_sharing(0), 1);
         sleep_ms(DISCOVERY_MS).await;
         assert_eq!(n_sharing(1), 2);

@@ -133,7 +133,11 @@ async fn kill_after(victim: usize, n_done: u64) -> bool {
     }
     let engine = &servers.nodes[3 - victim].engine;
     for _ in 0..2 {
-        engine.collect(&name_of(1), false).await.expect("a pass");
+        engine
+            .admin()
+            .collect(&name_of(1), false)
+            .await
+            .expect("a pass");
         sleep_ms(SETTLE_MS).await;
     }
     // One root, and no working file.

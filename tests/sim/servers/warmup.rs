@@ -30,6 +30,7 @@ fn pinned_namespace_is_warm_on_a_new_server_before_its_first_query() {
             .expect("pinned");
         let replicas = || {
             engine
+                .fleet()
                 .distribution(&name)
                 .pinning
                 .map(|status| (status.replicas, status.ready_replicas))
@@ -58,7 +59,7 @@ fn server_that_drains_hands_its_hot_namespace_to_the_next() {
             .await
             .expect("a flush");
         servers.add(All).await;
-        servers.nodes[0].engine.hand_over().await;
+        servers.nodes[0].engine.fleet().hand_over().await;
         sleep_ms(DISCOVERY_MS).await;
         assert_eq!(footers_read_by_query(&servers.nodes[1]).await, 0);
         servers.add(All).await;

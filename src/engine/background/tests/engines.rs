@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::{hint, name};
 use crate::background::{Background, BackgroundOptions};
+use crate::engine::ModelLoading;
 use crate::engine::{Engine, EngineOptions, World};
 use crate::format::path::{self, DirtyKey};
 use crate::format::{dirty, frame};
@@ -152,7 +153,7 @@ fn node_with(store: &Arc<Store>, seed: u64, options: BackgroundOptions) -> Node 
     };
     let engine = Engine::new(world.clone(), EngineOptions::default());
     Node {
-        background: Background::start(engine.clone(), world, options),
+        background: engine.jobs().start(world, options, ModelLoading::AtStart),
         engine,
         asked,
         metrics,

@@ -2,11 +2,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{hint, id, tail};
 use crate::background::schedule::{Delays, Schedule};
-use crate::engine::AttendOutcome;
+use crate::background::tails::{AttendOutcome, OpenTail};
 use crate::store::ListEntry;
 use crate::types::{NamespaceId, Timestamp, limits};
 
-const NO_TAILS: BTreeMap<NamespaceId, crate::engine::OpenTail> = BTreeMap::new();
+const NO_TAILS: BTreeMap<NamespaceId, OpenTail> = BTreeMap::new();
 
 fn schedule() -> Schedule {
     Schedule::new(Delays {

@@ -2,6 +2,7 @@
 //!
 //! The steps are the manifest, the files, the record. Read `sweep.rs` for the deletion of shared files.
 
+mod handle;
 mod quota;
 mod sweep;
 
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 
+pub use self::handle::Backups;
 pub(crate) use self::quota::BackupQuota;
 use super::source::{
     Capture, ContentId, Source, Transfer, TransferRestarts, content_id, for_each_file,

@@ -41,6 +41,7 @@ use crate::lsm::{Segment, State};
 use crate::models::{ModelContext, Models};
 use crate::peers::Fleet;
 use crate::runtime::MemoryBudget;
+use crate::runtime::clock::next_tick;
 use crate::runtime::compute::ComputePool;
 use crate::runtime::shutdown::Shutdown;
 use crate::runtime::tasks::Tasks;
@@ -49,7 +50,7 @@ use crate::store::cache::{BlockCache, CacheLimits, Disk};
 use crate::store::{Bucket, GetOutcome, read_verified};
 use crate::telemetry::Span;
 use crate::telemetry::metrics::Metrics;
-use crate::types::{Clock, Entropy, NamespaceId, ObjectRef, Timestamp};
+use crate::types::{Clock, Entropy, NamespaceId, NamespaceName, ObjectRef, Timestamp};
 use crate::wal::Wal;
 
 pub use self::creation::{Creation, CreationGuard, with_creation_guard};
@@ -201,6 +202,22 @@ impl NodeState {
             recall_floor: Arc::default(),
             options,
         }
+    }
+
+    /// Whether the node accepts requests. False while draining.
+    pub(crate) fn is_ready(&self) -> bool {
+        !self.shutdown.is_triggered()
+    }
+
+    /// Sleeps until the next tick of a periodic job. Cancel safe.
+    pub(crate) async fn next_tick(&self, interval_ms: u64) {
+        next_tick(&*self.clock, interval_ms).await;
+    }
+
+    /// Records a request under a quota, and returns how many of `n_servers` get requests for the namespace.
+    pub(crate) fn claim_quota_share(&self, name: &NamespaceName, n_servers: u64) -> u64 {
+        let fleet = self.fleet.get();
+        fleet.map_or(n_servers, |fleet| fleet.claim_quota_share(name, n_servers))
     }
 
     pub(crate) fn wal(&self, id: NamespaceId) -> Wal {

@@ -11,7 +11,7 @@ use crate::store::fault::FaultRates;
 use crate::types::WalSeq;
 
 async fn collect(engine: &Engine) -> GcReport {
-    let collected = engine.collect(&name(), false).await;
+    let collected = engine.admin().collect(&name(), false).await;
     collected.expect("a pass")
 }
 
@@ -64,7 +64,11 @@ async fn gc_deletes_compaction_inputs_in_one_pass_and_results_are_unchanged() {
     let before = files_of(&*view(&reader).await);
     writer.compact(&name(), false).await.expect("a merge");
     let n_files = count_of(&*bucket, "/seg/").await;
-    let told = writer.collect(&name(), true).await.expect("a dry run");
+    let told = writer
+        .admin()
+        .collect(&name(), true)
+        .await
+        .expect("a dry run");
     assert!(
         before.iter().all(|file| told.keys.contains(file)),
         "{told:?}"
@@ -109,7 +113,11 @@ async fn gc_keeps_files_of_past_states_until_retention_expires() {
     asked(2).await.expect("a state of the past");
     // Much later: the manifest that references them has expired, and no write would replace it.
     clock.advance_ms(1 << 50);
-    let told = writer.collect(&name(), true).await.expect("a dry run");
+    let told = writer
+        .admin()
+        .collect(&name(), true)
+        .await
+        .expect("a dry run");
     let collected = collect(&writer).await;
     assert!(collected.objects > 0, "{collected:?}");
     assert_eq!(told.objects, collected.objects);
@@ -297,7 +305,11 @@ async fn corrupt_manifest_blocks_gc_until_its_retention_expires() {
     compact(&writer).await;
     let n_files = count_of(&*bucket, "/seg/").await;
     bucket.put(&key, "nonsense".into()).await.expect("a put");
-    let error = writer.collect(&name(), false).await.expect_err("damage");
+    let error = writer
+        .admin()
+        .collect(&name(), false)
+        .await
+        .expect_err("damage");
     assert_eq!(error.kind(), ErrorKind::Corrupted);
     assert!(error.message().contains(&key), "{error}");
     assert_eq!(count_of(&*bucket, "/seg/").await, n_files);
@@ -346,7 +358,7 @@ async fn gc_under_store_faults_deletes_no_referenced_file() {
         let (engine, _) = keeping(&(Arc::new(faulty) as Arc<dyn Bucket>), 2, 0, 0);
         for _ in 0..6 {
             // The pass may fail. Only the resulting state matters.
-            let _ = engine.collect(&name(), false).await;
+            let _ = engine.admin().collect(&name(), false).await;
             orphans(&inner).await;
         }
         let (calm, _) = keeping(&inner, 3, 0, 0);

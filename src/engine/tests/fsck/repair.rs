@@ -109,7 +109,11 @@ async fn repair_rebuilds_corrupt_and_missing_indexes_without_overwriting() {
             .expect("a commit");
         engine.flush(&name()).await.expect("a flush");
     }
-    engine.collect(&name(), false).await.expect("a pass");
+    engine
+        .admin()
+        .collect(&name(), false)
+        .await
+        .expect("a pass");
     engine.finish().await;
     assert!(!keys(&bucket, path::QUARANTINE).await.is_empty());
     let (done, repairs) = repair(&bucket).await;

@@ -26,7 +26,11 @@ async fn branch_keeps_a_vector_index_that_its_source_replaces() {
     let engine = indexed(&bucket, SOURCE_ROWS).await;
     merge(&engine).await;
     let (old_state, branch) = (state(&engine).await, other_name("branch"));
-    engine.branch(&branch, &name()).await.expect("a branch");
+    engine
+        .history()
+        .branch(&branch, &name())
+        .await
+        .expect("a branch");
     replace_held_index(&engine, &bucket, &old_state).await;
     let cold_engine = server(&bucket, 2, manual());
     assert_matches_exact_in(&cold_engine, &branch, &everything(), SOURCE_ROWS, "branch").await;
@@ -41,10 +45,13 @@ async fn snapshot_keeps_a_replaced_vector_index_and_a_restore_brings_it_back() {
     let engine = indexed(&bucket, SOURCE_ROWS).await;
     merge(&engine).await;
     let old_state = state(&engine).await;
-    let snapshot = engine.create_snapshot(&name(), "before").await;
+    let snapshot = engine.history().create_snapshot(&name(), "before").await;
     snapshot.expect("a snapshot");
     replace_held_index(&engine, &bucket, &old_state).await;
-    let report = engine.restore_snapshot(&name(), "before", None).await;
+    let report = engine
+        .history()
+        .restore_snapshot(&name(), "before", None)
+        .await;
     report.expect("a restore");
     assert_no_garbage(&engine, &bucket, "restored").await;
     assert_eq!(stored_files(&bucket).await, named_files(&old_state));
@@ -59,11 +66,16 @@ async fn copy_and_restored_backup_start_without_a_vector_index_and_get_their_own
     merge(&engine).await;
     let (source, source_files) = (name(), stored_files(&bucket).await);
     let targets = ["copy", "restored"].map(other_name);
-    let report = engine.copy(&targets[0], &source, &Location::Own).await;
+    let report = engine
+        .history()
+        .copy(&targets[0], &source, &Location::Own)
+        .await;
     report.expect("a copy");
-    let report = engine.create_backup(&source, "full", None, true).await;
+    let report = engine.backups().create(&source, "full", None, true).await;
     report.expect("a backup");
-    let report = engine.restore_backup(&source, "full", None, Some(&targets[1]));
+    let report = engine
+        .backups()
+        .restore(&source, "full", None, Some(&targets[1]));
     report.await.expect("a restore");
     assert_eq!(stored_files(&bucket).await, source_files);
     let builder = server(&bucket, 2, automatic());
@@ -83,14 +95,16 @@ async fn server_at_format_level_5_refuses_to_restore_segments_of_level_6() {
     let bucket = memory();
     let engine = indexed(&bucket, SOURCE_ROWS).await;
     let (source, target) = (name(), other_name("restored"));
-    let report = engine.create_backup(&source, "full", None, true).await;
+    let report = engine.backups().create(&source, "full", None, true).await;
     report.expect("a backup");
     let options = EngineOptions {
         format_level: 5,
         ..manual()
     };
     let older_engine = server(&bucket, 2, options);
-    let report = older_engine.restore_backup(&source, "full", None, Some(&target));
+    let report = older_engine
+        .backups()
+        .restore(&source, "full", None, Some(&target));
     let error = report.await.expect_err("a refusal");
     assert!(error.message().contains("`wal.format_level` 6"), "{error}");
 }

@@ -127,7 +127,7 @@ async fn vector_index_gives_the_same_results_cold_resident_and_with_a_tiny_cache
         sleep_ms(SETTLED_MS).await;
         assert_eq!(is_resident(), has_room, "{cache_bytes}");
         assert_eq!(answers(&engine).await, expected, "{cache_bytes}, warm");
-        engine.evict(&name()).await.expect("it exists");
+        engine.admin().evict(&name()).await.expect("it exists");
         assert!(!is_resident(), "evicted");
     }
 }

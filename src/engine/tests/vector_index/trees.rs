@@ -207,8 +207,13 @@ async fn tree_is_shared_by_a_branch_restored_by_a_snapshot_and_listed_once() {
             .count(),
         1
     );
-    engine.branch(&branch, &name()).await.expect("a branch");
     engine
+        .history()
+        .branch(&branch, &name())
+        .await
+        .expect("a branch");
+    engine
+        .history()
         .create_snapshot(&name(), "before")
         .await
         .expect("a snapshot");
@@ -217,6 +222,7 @@ async fn tree_is_shared_by_a_branch_restored_by_a_snapshot_and_listed_once() {
     assert_ne!(index_keys(&*state(&engine).await), index_keys(&old_state));
     collect_garbage(&engine).await;
     engine
+        .history()
         .restore_snapshot(&name(), "before", None)
         .await
         .expect("a restore");
@@ -240,13 +246,15 @@ async fn workers_of_a_load_build_one_tree_also_if_they_repeat_tasks() {
         |ids: std::ops::Range<u64>| batch(&ids.map(document).collect()),
     );
     driver
-        .declare_load(&name(), documents(0..1))
+        .loads()
+        .declare(&name(), documents(0..1))
         .await
         .expect("a schema");
-    let job = driver.begin_load(&name()).await.expect("a load");
+    let job = driver.loads().begin(&name()).await.expect("a load");
     let mut indexing = LoadIndexing::default();
     for start in [0, 400, 800] {
         let mut writer = driver
+            .loads()
             .segment_writer(&name(), &job)
             .await
             .expect("a writer");
@@ -262,14 +270,15 @@ async fn workers_of_a_load_build_one_tree_also_if_they_repeat_tasks() {
         let sent = serde_json::to_string(&indexing).expect("JSON");
         let received = serde_json::from_str(&sent).expect("a step");
         indexing = driver
-            .advance_load_index(&name(), &job, received)
+            .loads()
+            .advance_index(&name(), &job, received)
             .await
             .expect("a step");
         if indexing.tasks.is_empty() {
             break;
         }
         let namespace = name();
-        let unfinished = driver.advance_load_index(
+        let unfinished = driver.loads().advance_index(
             &namespace,
             &job,
             LoadIndexing {
@@ -283,20 +292,23 @@ async fn workers_of_a_load_build_one_tree_also_if_they_repeat_tasks() {
         );
         let worker = server(&bucket, 2 + step, in_partitions());
         worker
-            .run_load_index_task(&name(), &job, &indexing.tasks[0])
+            .loads()
+            .run_index_task(&name(), &job, &indexing.tasks[0])
             .await
             .expect("a lost output");
         for task in &indexing.tasks {
             indexing.outputs.push(
                 worker
-                    .run_load_index_task(&name(), &job, task)
+                    .loads()
+                    .run_index_task(&name(), &job, task)
                     .await
                     .expect("an output"),
             );
         }
     }
     driver
-        .commit_load(&name(), &job, indexing.segments)
+        .loads()
+        .commit(&name(), &job, indexing.segments)
         .await
         .expect("a commit");
     assert!(partitions(&*state(&driver).await).1 > 1);

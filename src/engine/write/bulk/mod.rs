@@ -1,10 +1,11 @@
 //! The commit of a run: claim, upload, and a `Flush` entry in the very next slot.
 //!
 //! Everything the segment depends on is read from the claim's state: the schema, an empty tail, the rows it replaces. The entry
-//! may only go into the slot after the claim, so put-if-absent proves that this state was still the newest. `buffer.rs`
-//! forms the runs.
+//! may only go into the slot after the claim, so put-if-absent proves that this state was still the newest. `load.rs`
+//! takes the batches, and `buffer.rs` forms the runs.
 
 mod buffer;
+mod load;
 mod run;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use crate::telemetry::Span;
 use crate::types::document::WriteOutcome;
 
 pub(crate) use self::buffer::{RunBuffer, needs_log};
+pub use self::load::BulkLoad;
 pub(crate) use self::run::{Batch, Run, last_rows};
 
 /// Sorts and indexes a run. This needs no claim, so it overlaps with the previous run's upload.

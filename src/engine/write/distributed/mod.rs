@@ -5,6 +5,7 @@
 //! Protocol: `docs/decisions/0021-distributed-loads-commit-as-a-write.md`.
 
 mod commit;
+mod handle;
 mod replaced;
 mod segments;
 
@@ -26,6 +27,7 @@ use crate::types::document::WriteBatch;
 use crate::types::{AttributeType, NamespaceName, NamespaceSchema};
 
 pub(crate) use self::commit::commit_load;
+pub use self::handle::DistributedLoads;
 pub use self::segments::SegmentWriter;
 pub(crate) use self::segments::{advance_indexes, index_segments, run_index_task};
 

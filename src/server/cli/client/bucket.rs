@@ -50,7 +50,7 @@ impl BucketClient {
         embedded::adapt_settings(&mut settings);
         let node_parts = Parts::open(&settings).await?;
         let node = Node::without_disk_cache(&settings, &node_parts)?;
-        node.engine().join_queues();
+        node.engine().fleet().join_queues();
         let service = Service::new(ServiceParts::open(&node, &settings).await?);
         Ok(Self { service, node })
     }

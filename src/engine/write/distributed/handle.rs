@@ -2,22 +2,38 @@
 
 use std::sync::Arc;
 
-use super::Engine;
+use super::SegmentWriter;
+use crate::ThreadSafe;
 use crate::boxed;
+use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::lsm::tree_build::{LoadIndexing, TaskOutput, TreeTask};
 use crate::lsm::{LoadJob, Segment};
+use crate::namespace::NodeState;
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::write::distributed::{self, SegmentWriter};
 use crate::write::growth;
 
-impl Engine {
+/// The loads that several workers write.
+#[derive(Debug, Clone, ThreadSafe)]
+pub struct DistributedLoads {
+    shared: Arc<NodeState>,
+    catalog: Arc<Catalog>,
+}
+
+impl DistributedLoads {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        Self {
+            shared: Arc::clone(&catalog.shared),
+            catalog: Arc::clone(catalog),
+        }
+    }
+
     /// Gives a namespace the schema that a write of `sample` would, and creates it if needed. Stores no document.
     ///
-    /// Errors: as [`write`](Self::write).
+    /// Errors: as `Engine::write`.
     #[boxed]
-    pub async fn declare_load(&self, name: &NamespaceName, sample: WriteBatch) -> Result<()> {
+    pub async fn declare(&self, name: &NamespaceName, sample: WriteBatch) -> Result<()> {
         let namespace = self.catalog.find(name).await?;
         let schema = namespace.as_ref().map_or_else(Arc::default, |namespace| {
             Arc::clone(&namespace.view().schema)
@@ -30,24 +46,26 @@ impl Engine {
             .await?;
         if namespace.is_none() {
             // An invalid sample creates nothing.
-            distributed::bind_sample(&self.shared, name, &schema, &sample)?;
+            super::bind_sample(&self.shared, name, &schema, &sample)?;
             self.catalog.find_or_create(name).await?;
         }
         let sample = Arc::new(sample);
         let declare = |namespace| {
             let sample = Arc::clone(&sample);
-            async move { distributed::declare(&namespace, &sample).await }
+            async move { super::declare(&namespace, &sample).await }
         };
-        self.with_namespace(name, declare).await
+        self.catalog.with_namespace(name, declare).await
     }
 
-    /// Begins a load of documents with the namespace's present schema. Errors: `NotFound`; as [`write`](Self::write).
+    /// Begins a load of documents with the namespace's present schema. Errors: `NotFound`; as `Engine::write`.
     #[boxed]
-    pub async fn begin_load(&self, name: &NamespaceName) -> Result<LoadJob> {
-        self.with_namespace(name, |namespace| async move {
-            distributed::begin(&namespace).await
-        })
-        .await
+    pub async fn begin(&self, name: &NamespaceName) -> Result<LoadJob> {
+        self.catalog
+            .with_namespace(
+                name,
+                |namespace| async move { super::begin(&namespace).await },
+            )
+            .await
     }
 
     /// Opens a writer of segments for a load. Errors: `NotFound`; `Conflict` if the load has ended; `Unavailable`.
@@ -57,20 +75,20 @@ impl Engine {
         name: &NamespaceName,
         job: &LoadJob,
     ) -> Result<SegmentWriter> {
-        SegmentWriter::new(self.open_live(name).await?, job.clone()).await
+        SegmentWriter::new(self.catalog.open_live(name).await?, job.clone()).await
     }
 
     /// Builds the vector indexes of some segments of a load, with up to `index_rows` rows. Returns the segments that list them.
     ///
     /// Errors: as [`segment_writer`](Self::segment_writer). Cancel safe.
     #[boxed]
-    pub async fn index_load(
+    pub async fn index(
         &self,
         name: &NamespaceName,
         job: &LoadJob,
         segments: Vec<Segment>,
     ) -> Result<Vec<Segment>> {
-        distributed::index_segments(&self.open_live(name).await?, job, segments).await
+        super::index_segments(&self.catalog.open_live(name).await?, job, segments).await
     }
 
     /// Takes one step towards the vector indexes of a load with more than `index_rows` rows. Begin with its segments alone; then run
@@ -78,31 +96,31 @@ impl Engine {
     ///
     /// Errors: as [`segment_writer`](Self::segment_writer). Cancel safe, but a step cannot be repeated once it has succeeded.
     #[boxed]
-    pub async fn advance_load_index(
+    pub async fn advance_index(
         &self,
         name: &NamespaceName,
         job: &LoadJob,
         indexing: LoadIndexing,
     ) -> Result<LoadIndexing> {
-        distributed::advance_indexes(&self.open_live(name).await?, job, indexing).await
+        super::advance_indexes(&self.catalog.open_live(name).await?, job, indexing).await
     }
 
     /// Runs a task of such a step, on any node. Errors: as [`segment_writer`](Self::segment_writer). Cancel safe.
     #[boxed]
-    pub async fn run_load_index_task(
+    pub async fn run_index_task(
         &self,
         name: &NamespaceName,
         job: &LoadJob,
         task: &TreeTask,
     ) -> Result<TaskOutput> {
-        distributed::run_index_task(&self.open_live(name).await?, job, task).await
+        super::run_index_task(&self.catalog.open_live(name).await?, job, task).await
     }
 
     /// Publishes the segments of a load in one commit, as an upsert of their rows in order. Repeating it is safe.
     ///
-    /// Errors: `Conflict` if the load has ended; as [`write`](Self::write). Cancel safe: the commit may still happen.
+    /// Errors: `Conflict` if the load has ended; as `Engine::write`. Cancel safe: the commit may still happen.
     #[boxed]
-    pub async fn commit_load(
+    pub async fn commit(
         &self,
         name: &NamespaceName,
         job: &LoadJob,
@@ -110,21 +128,21 @@ impl Engine {
     ) -> Result<WriteOutcome> {
         let commit = |namespace| {
             let (job, segments) = (job.clone(), segments.clone());
-            async move { distributed::commit_load(&namespace, &job, segments).await }
+            async move { super::commit_load(&namespace, &job, segments).await }
         };
-        self.with_namespace(name, commit).await
+        self.catalog.with_namespace(name, commit).await
     }
 
     /// Ends a load that is not committed, so that its files are collected. After a failure, the claim expires instead.
     #[boxed]
-    pub async fn abort_load(&self, name: &NamespaceName, job: &LoadJob) -> Result<()> {
+    pub async fn abort(&self, name: &NamespaceName, job: &LoadJob) -> Result<()> {
         let abort = |namespace| {
             let job = job.clone();
             async move {
-                distributed::abort(&namespace, &job).await;
+                super::abort(&namespace, &job).await;
                 Ok(())
             }
         };
-        self.with_namespace(name, abort).await
+        self.catalog.with_namespace(name, abort).await
     }
 }

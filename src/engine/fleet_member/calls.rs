@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
+use super::FleetMember;
 use crate::boxed;
 use crate::catalog::Attempt;
-use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::fleet::messages::{DelegatedJob, ForwardedWrite, PeerRequest, PeerResponse};
 use crate::lsm::entry::Id16;
@@ -14,7 +14,7 @@ use crate::peers::Peer;
 use crate::types::{NamespaceId, NamespaceName};
 use crate::{maintain, read, write};
 
-impl Engine {
+impl FleetMember {
     /// Answers an authenticated server. Cancel safe: a write that it has approved may still happen.
     #[boxed]
     pub async fn answer_peer(&self, caller: &Arc<Peer>, request: PeerRequest) -> PeerResponse {
@@ -77,11 +77,11 @@ impl Engine {
             }
             PeerRequest::Warm(name) => self.warm_in_background(vec![name]),
             PeerRequest::Delegate(name, id, job) => {
-                let engine = self.clone();
+                let member = self.clone();
                 // After a failure the job is still due, and is sent again.
                 self.shared
                     .tasks
-                    .spawn(async move { drop(engine.start_job(&name, id, job).await) });
+                    .spawn(async move { drop(member.start_job(&name, id, job).await) });
             }
         }
         Ok(PeerResponse::Accepted)
@@ -91,7 +91,7 @@ impl Engine {
     async fn open_exactly(&self, name: &NamespaceName, id: NamespaceId) -> Result<Arc<Namespace>> {
         let namespace = match self.catalog.get(name) {
             Some(namespace) if namespace.id() == id => namespace,
-            _ => Box::pin(self.open_live(name)).await?,
+            _ => Box::pin(self.catalog.open_live(name)).await?,
         };
         namespace.touch();
         (namespace.id() == id)

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use super::Engine;
+use super::{BackupList, BackupQuota, BackupReport, Repository};
+use crate::ThreadSafe;
 use crate::boxed;
+use crate::catalog::Catalog;
 use crate::error::{Code, Result};
 use crate::format::backup::Backup;
-use crate::history::backup::{BackupList, BackupQuota, BackupReport, Repository};
 use crate::history::{self, Access, CopyReport, Source};
 use crate::maintain;
 use crate::namespace::HistoryBudget;
+use crate::namespace::NodeState;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::BackupOperation;
 use crate::types::id::validate_name;
@@ -22,13 +24,27 @@ const NAMES_PER_PAGE: usize = 500;
 /// A scheduled run begins at a random point in this fraction of its interval, so that one server usually does the work.
 const INTERVAL_JITTER_DIVISOR: u64 = 10;
 
-impl Engine {
+/// The backups of namespaces.
+#[derive(Debug, Clone, ThreadSafe)]
+pub struct Backups {
+    shared: Arc<NodeState>,
+    catalog: Arc<Catalog>,
+}
+
+impl Backups {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        Self {
+            shared: Arc::clone(&catalog.shared),
+            catalog: Arc::clone(catalog),
+        }
+    }
+
     /// Backs up all writes acknowledged before this call. Unless `is_full`, copies only the files that the previous backup lacks.
     ///
     /// Errors: `Conflict` if the name is taken; `NotFound`, `InvalidRequest`, `Corrupted`, `Unavailable`, `OutcomeUnknown`;
     /// `QuotaExceeded` in the default destination. Cancel safe: a started backup continues.
     #[boxed]
-    pub async fn create_backup(
+    pub async fn create(
         &self,
         name: &NamespaceName,
         backup: &str,
@@ -52,7 +68,7 @@ impl Engine {
         let report = async {
             validate_name("backup", backup)?;
             // A request for a missing namespace must not create a directory.
-            self.open_live(name).await?;
+            self.catalog.open_live(name).await?;
             let repository = Arc::new(self.repository(name, url, Access::Write).await?);
             let quota = match history_room {
                 Some(history_room) => Some(self.backup_quota(name, history_room).await?),
@@ -68,7 +84,7 @@ impl Engine {
                     report.inspect_err(|error| maintain::consider_repair(&namespace, error))
                 }
             };
-            self.with_namespace(name, create).await
+            self.catalog.with_namespace(name, create).await
         };
         self.count_backup(BackupOperation::Create, report.await)
     }
@@ -87,7 +103,7 @@ impl Engine {
         };
         let incarnations = self.catalog.tenant_incarnations(name).await?;
         let mut exempt_manifests = Vec::new();
-        for (label, backup) in self.backups(name, None).await?.iter().rev() {
+        for (label, backup) in self.list_readable(name, None).await?.iter().rev() {
             if incarnations
                 .as_ref()
                 .is_some_and(|incarnations| !incarnations.contains(&backup.namespace))
@@ -106,17 +122,17 @@ impl Engine {
 
     /// Lists the readable backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`.
     #[boxed]
-    pub async fn backups(
+    pub async fn list_readable(
         &self,
         name: &NamespaceName,
         url: Option<&str>,
     ) -> Result<Vec<(String, Backup)>> {
-        Ok(self.backup_list(name, url).await?.backups)
+        Ok(self.list(name, url).await?.backups)
     }
 
     /// Like `backups`, and names the unreadable ones.
     #[boxed]
-    pub async fn backup_list(&self, name: &NamespaceName, url: Option<&str>) -> Result<BackupList> {
+    pub async fn list(&self, name: &NamespaceName, url: Option<&str>) -> Result<BackupList> {
         match self.repository(name, url, Access::Read).await {
             // The default directory appears with the first backup.
             Err(error) if url.is_none() && error.code() == Code::ObjectNotFound => {
@@ -130,8 +146,8 @@ impl Engine {
     ///
     /// Errors: `Unavailable`; `Corrupted` naming a name record.
     #[boxed]
-    pub async fn tenant_backups(&self, name: &NamespaceName) -> Result<BackupList> {
-        let mut list = self.backup_list(name, None).await?;
+    pub async fn list_of_tenant(&self, name: &NamespaceName) -> Result<BackupList> {
+        let mut list = self.list(name, None).await?;
         if let Some(incarnations) = self.catalog.tenant_incarnations(name).await? {
             list.backups
                 .retain(|(_, backup)| incarnations.contains(&backup.namespace));
@@ -140,13 +156,13 @@ impl Engine {
         Ok(list)
     }
 
-    /// Whether the default destination has a backup that `tenant_backups` hides. Errors: as that.
+    /// Whether the default destination has a backup that `list_of_tenant` hides. Errors: as that.
     #[boxed]
-    pub async fn is_retired_backup(&self, name: &NamespaceName, backup: &str) -> Result<bool> {
+    pub async fn is_retired(&self, name: &NamespaceName, backup: &str) -> Result<bool> {
         let Some(incarnations) = self.catalog.tenant_incarnations(name).await? else {
             return Ok(false);
         };
-        let list = self.backup_list(name, None).await?;
+        let list = self.list(name, None).await?;
         let mut backups = list.backups.iter();
         Ok(list.unreadable.iter().any(|label| label == backup)
             || backups.any(|(label, record)| {
@@ -156,7 +172,7 @@ impl Engine {
 
     /// Compares every file of a backup with its hash. Errors: `NotFound`; `Corrupted` naming a file; `Unavailable`. Cancel safe.
     #[boxed]
-    pub async fn verify_backup(
+    pub async fn verify(
         &self,
         name: &NamespaceName,
         backup: &str,
@@ -176,7 +192,7 @@ impl Engine {
 
     /// Deletes a backup and the files that no other shares. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe.
     #[boxed]
-    pub async fn delete_backup(
+    pub async fn delete(
         &self,
         name: &NamespaceName,
         backup: &str,
@@ -188,7 +204,8 @@ impl Engine {
                 self.repository(name, url, Access::Read).await?,
                 backup.to_owned(),
             );
-            self.detach(async move { repository.delete(&backup).await })
+            self.catalog
+                .detach(async move { repository.delete(&backup).await })
                 .await
         };
         self.count_backup(BackupOperation::Delete, deletion.await)
@@ -198,7 +215,7 @@ impl Engine {
     ///
     /// Errors: `NotFound` for the backup; `Conflict` if `target` exists; `Corrupted` naming a file; as `write`. Cancel safe.
     #[boxed]
-    pub async fn restore_backup(
+    pub async fn restore(
         &self,
         name: &NamespaceName,
         backup: &str,
@@ -214,22 +231,24 @@ impl Engine {
                 .await?;
             let (source, target) = (Source::Backup(capture), target.unwrap_or(name).clone());
             let existing_target = if target == *name {
-                self.open_live(name).await.map(Some)
+                self.catalog.open_live(name).await.map(Some)
             } else {
                 Ok(None)
             };
             let catalog = Arc::clone(&self.catalog);
             match existing_target {
                 Ok(Some(namespace)) => {
-                    self.detach(async move { history::copy_over(&namespace, &source).await })
+                    self.catalog
+                        .detach(async move { history::copy_over(&namespace, &source).await })
                         .await
                 }
                 Err(error) if error.code() != Code::NamespaceNotFound => Err(error),
                 Ok(None) | Err(_) => {
-                    self.detach(
-                        async move { history::copy_to_new(&catalog, &target, &source).await },
-                    )
-                    .await
+                    self.catalog
+                        .detach(
+                            async move { history::copy_to_new(&catalog, &target, &source).await },
+                        )
+                        .await
                 }
             }
         };
@@ -238,7 +257,7 @@ impl Engine {
 
     /// Runs `back_up_all` once in each interval of the schedule, until the engine drains. Cancel safe.
     #[boxed]
-    pub async fn run_backups(&self) {
+    pub async fn run_schedule(&self) {
         let (shared, interval_ms) = (&self.shared, self.shared.options.backup.interval_ms);
         if interval_ms == 0 {
             return;
@@ -278,9 +297,10 @@ impl Engine {
         let mut start_after = None;
         loop {
             let page = self
+                .catalog
                 .list(&options.prefix, start_after.as_ref(), NAMES_PER_PAGE)
                 .await?;
-            for name in page.names.iter().take_while(|_| self.ready()) {
+            for name in page.names.iter().take_while(|_| self.shared.is_ready()) {
                 match self.back_up_if_changed(name, &backup).await {
                     Err(error)
                         if !matches!(
@@ -293,7 +313,7 @@ impl Engine {
                     _ => {}
                 }
             }
-            start_after = page.next_after.filter(|_| self.ready());
+            start_after = page.next_after.filter(|_| self.shared.is_ready());
             if start_after.is_none() {
                 return Ok(());
             }
@@ -302,7 +322,7 @@ impl Engine {
 
     async fn back_up_if_changed(&self, name: &NamespaceName, backup: &str) -> Result<()> {
         let inspection = async {
-            let mut scheduled_backups = self.backups(name, None).await?;
+            let mut scheduled_backups = self.list_readable(name, None).await?;
             scheduled_backups.retain(|(name, _)| name.starts_with(SCHEDULED_NAME_PREFIX));
             let namespace = self
                 .catalog
@@ -331,7 +351,7 @@ impl Engine {
         let n_surplus = (scheduled_backups.len() + usize::from(!is_up_to_date))
             .saturating_sub(self.shared.options.backup.keep.max(1));
         for (surplus_backup, _) in scheduled_backups.iter().take(n_surplus) {
-            self.delete_backup(name, surplus_backup, None).await?;
+            self.delete(name, surplus_backup, None).await?;
         }
         Ok(())
     }

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use super::texts::{StoredText, ids_after, read_texts, text_filter, unembedded_filter};
+use super::Engine;
+use crate::background::backfill::texts::{
+    StoredText, ids_after, read_texts, text_filter, unembedded_filter,
+};
 use crate::boxed;
-use crate::engine::Engine;
-use crate::engine::models::ModelCharge;
+use crate::catalog::ModelCharge;
 use crate::error::Result;
 use crate::maintain;
 use crate::models::TextRole;
@@ -82,7 +84,7 @@ pub async fn check_embeddings(
     name: &NamespaceName,
     options: EmbeddingCheck,
 ) -> Result<Vec<VectorFinding>> {
-    let namespace = engine.open_live(name).await?;
+    let namespace = engine.catalog.open_live(name).await?;
     let schema = Arc::clone(&namespace.view().schema);
     let mut findings = Vec::new();
     for (target, embedding) in schema.embeddings() {
@@ -99,7 +101,7 @@ pub async fn check_embeddings(
         let missing = checker.find(VectorFault::Missing).await?;
         if options.repairs && missing.n_documents > 0 {
             let resume = EmbeddingUpdate::SetBackfill(Backfill::Running);
-            engine.update_embedding(name, target, resume).await?;
+            engine.embeddings().update(name, target, resume).await?;
         }
         findings.push(missing);
     }
@@ -158,7 +160,7 @@ impl VectorChecker<'_> {
             return Ok(texts.into_iter().map(|stored| stored.id).collect());
         }
         let inputs = Vec::from_iter(texts.iter().map(|stored| Arc::clone(&stored.text)));
-        let charge = ModelCharge::new(self.engine, &self.namespace.name, false);
+        let charge = ModelCharge::new(&self.engine.catalog, &self.namespace.name, false);
         let model = self
             .engine
             .shared

@@ -1,25 +1,39 @@
-//! Calls for branches, copies, snapshots, merges, undos and versions. Each change runs to its end if the caller is cancelled.
+//! Calls for branches, copies, snapshots, merges, undos, versions and Iceberg tables. Each change runs to its end if the caller is cancelled.
 
 use std::sync::Arc;
 
-use super::Engine;
+use super::iceberg::{self, IcebergOptions, IcebergTable};
+use super::{Access, CopyReport, Location, Merge, MergeReport, Source, Undo, UndoReport, Versions};
+use crate::ThreadSafe;
 use crate::boxed;
-use crate::catalog::Attempt;
+use crate::catalog::Catalog;
 use crate::error::{Error, Result};
-use crate::history::{
-    self, Access, CopyReport, Location, Merge, MergeReport, Source, Undo, UndoReport, Versions,
-};
 use crate::lsm::Snapshot;
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::maintain;
 use crate::namespace::Namespace;
+use crate::namespace::NodeState;
 use crate::query::request::Point;
 use crate::telemetry::metrics::HistoryOperation;
 use crate::types::NamespaceName;
 use crate::types::document::RawValue;
 use crate::types::id::validate_name;
 
-impl Engine {
+/// The branches, snapshots and earlier states of namespaces.
+#[derive(Debug, Clone, ThreadSafe)]
+pub struct History {
+    shared: Arc<NodeState>,
+    catalog: Arc<Catalog>,
+}
+
+impl History {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        Self {
+            shared: Arc::clone(&catalog.shared),
+            catalog: Arc::clone(catalog),
+        }
+    }
+
     /// Creates `target` as a branch of `source` without copying data. Both are independent afterwards.
     ///
     /// Errors: `Conflict` if `target` exists; `NotFound` for `source`; `Unavailable`; `OutcomeUnknown`.
@@ -54,7 +68,7 @@ impl Engine {
                 ))
             }
         };
-        self.with_namespace(source, branch).await
+        self.catalog.with_namespace(source, branch).await
     }
 
     /// Creates `target` with its own copies of the files of `source`. Errors: as `branch`; `InvalidRequest` for the location.
@@ -67,17 +81,19 @@ impl Engine {
     ) -> Result<CopyReport> {
         let copy = |source| {
             let (catalog, target) = (Arc::clone(&self.catalog), target.clone());
-            async move { history::copy_to_new(&catalog, &target, &source).await }
+            async move { super::copy_to_new(&catalog, &target, &source).await }
         };
         let report = async {
             match location.url(&self.shared.options.remote)? {
                 None => {
-                    self.with_namespace(source, |namespace| copy(Source::Own(namespace)))
+                    self.catalog
+                        .with_namespace(source, |namespace| copy(Source::Own(namespace)))
                         .await
                 }
                 url => {
-                    let bucket = history::open_bucket(&self.shared, url, Access::Read).await?;
-                    self.detach(copy(Source::Remote(bucket, source.clone())))
+                    let bucket = super::open_bucket(&self.shared, url, Access::Read).await?;
+                    self.catalog
+                        .detach(copy(Source::Remote(bucket, source.clone())))
                         .await
                 }
             }
@@ -100,7 +116,7 @@ impl Engine {
         };
         self.count_operation(
             HistoryOperation::Snapshot,
-            self.with_namespace(name, create).await,
+            self.catalog.with_namespace(name, create).await,
         )
     }
 
@@ -108,6 +124,7 @@ impl Engine {
     #[boxed]
     pub async fn branch_source(&self, name: &NamespaceName) -> Result<Option<NamespaceName>> {
         let view = self
+            .catalog
             .with_namespace(name, |namespace| async move { namespace.live_view().await })
             .await?;
         let parent = view.state.parent.as_ref();
@@ -120,6 +137,7 @@ impl Engine {
     #[boxed]
     pub async fn snapshots(&self, name: &NamespaceName) -> Result<Vec<(String, Snapshot)>> {
         let view = self
+            .catalog
             .with_namespace(name, |namespace| async move { namespace.live_view().await })
             .await?;
         let mut snapshots: Vec<_> = view
@@ -140,7 +158,7 @@ impl Engine {
             let snapshot = snapshot.to_owned();
             async move { maintain::delete_snapshot(&namespace, &snapshot).await }
         };
-        self.with_namespace(name, delete).await
+        self.catalog.with_namespace(name, delete).await
     }
 
     /// Restores a snapshot in place, in one commit, or as the new branch `target`. Errors: as `branch` and `write`.
@@ -154,11 +172,11 @@ impl Engine {
         validate_name("snapshot", snapshot)?;
         let restore_in_place = |namespace| {
             let snapshot = snapshot.to_owned();
-            async move { history::restore_snapshot(&namespace, &snapshot).await }
+            async move { super::restore_snapshot(&namespace, &snapshot).await }
         };
         let report = match target.filter(|target| *target != name) {
             Some(target) => self.branch_at(target, name, Some(snapshot)).await,
-            None => self.with_namespace(name, restore_in_place).await,
+            None => self.catalog.with_namespace(name, restore_in_place).await,
         };
         self.count_operation(HistoryOperation::Restore, report)
     }
@@ -173,11 +191,11 @@ impl Engine {
             ..request.clone()
         };
         let report = async {
-            let branch = self.open_live(&request.from).await?;
+            let branch = self.catalog.open_live(&request.from).await?;
             let merge = |source: Arc<Namespace>| {
                 let (branch, request) = (Arc::clone(&branch), request.clone());
                 async move {
-                    let run = || history::merge(&source, &branch, &request);
+                    let run = || super::merge(&source, &branch, &request);
                     let report = source.shared.with_memory_indexes(run).await;
                     report.inspect_err(|error| {
                         maintain::consider_repair(&source, error);
@@ -185,7 +203,7 @@ impl Engine {
                     })
                 }
             };
-            self.with_namespace(name, merge).await
+            self.catalog.with_namespace(name, merge).await
         };
         self.count_operation(HistoryOperation::Merge, report.await)
     }
@@ -199,13 +217,13 @@ impl Engine {
                 ..request.clone()
             };
             async move {
-                let run = || history::undo(&namespace, &request);
+                let run = || super::undo(&namespace, &request);
                 namespace.shared.with_memory_indexes(run).await
             }
         };
         self.count_operation(
             HistoryOperation::Undo,
-            self.with_namespace(name, undo).await,
+            self.catalog.with_namespace(name, undo).await,
         )
     }
 
@@ -221,43 +239,31 @@ impl Engine {
         limit: usize,
     ) -> Result<Versions> {
         let _permit = self.shared.admission.acquire(name).await?;
-        let namespace = self.open_live(name).await?;
-        let run = || history::versions(&namespace, id, since_point, limit);
+        let namespace = self.catalog.open_live(name).await?;
+        let run = || super::versions(&namespace, id, since_point, limit);
         self.shared
             .inspect_damage(self.shared.with_memory_indexes(run).await)
     }
 
-    /// Opens the namespace that has a name now.
-    pub(super) async fn open_live(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
-        self.with_namespace(name, |namespace| async move {
-            namespace.live_view().await.map(|_| namespace)
-        })
-        .await
-    }
-
-    /// Runs `work` on the namespace of a name, again if its handle turns out to be dropped.
-    pub(super) async fn with_namespace<T: Send + 'static, F>(
+    /// Stores Iceberg metadata for all writes acknowledged before this call. Its files stay for `retention.history` at least.
+    ///
+    /// Errors: `NotFound`; `InvalidRequest` for a table that readers would misread; `Unavailable`. Cancel safe.
+    #[boxed]
+    pub async fn iceberg_table(
         &self,
         name: &NamespaceName,
-        work: impl Fn(Arc<Namespace>) -> F + Send + Sync,
-    ) -> Result<T>
-    where
-        F: Future<Output = Result<T>> + Send + 'static,
-    {
-        let attempt = || async {
-            let namespace = self.catalog.require(name).await?;
-            let result = self.detach(work(Arc::clone(&namespace))).await;
-            Attempt::from_outcome(namespace, result)
+        options: IcebergOptions,
+    ) -> Result<IcebergTable> {
+        let load = |namespace| async move {
+            let table = iceberg::load_table(&namespace, options).await;
+            table.inspect_err(|error| maintain::consider_repair(&namespace, error))
         };
-        self.catalog.retry(name, attempt).await
+        self.catalog.with_namespace(name, load).await
     }
 
-    /// Runs boxed `work` on its own task, which keeps the futures of its callers small.
-    pub(super) fn detach<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = Result<T>> + Send + 'static,
-    ) -> impl Future<Output = Result<T>> + Send + '_ {
-        self.shared.run_detached(futures::FutureExt::boxed(work))
+    /// Whether a copy from `location` reads the engine's own bucket.
+    pub fn is_own(&self, location: &Location) -> bool {
+        matches!(location.url(&self.shared.options.remote), Ok(None))
     }
 
     fn author(&self, key: Option<&Arc<str>>) -> Option<Arc<str>> {

@@ -4,54 +4,23 @@
 
 use std::sync::Arc;
 
-use super::Engine;
 use crate::boxed;
-use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
 use crate::maintain::{self, CompactionReport};
 use crate::namespace::{Namespace, WriteRequest};
-use crate::runtime::clock::within_ms;
+use crate::types::Timestamp;
 use crate::types::document::WriteBatch;
 use crate::types::system::Purge;
-use crate::types::{NamespaceName, Timestamp};
-use crate::{read, rows, write};
+use crate::{read, rows};
 
 /// The `Date` header of a store drops fractions of a second.
 const STORE_DATE_RESOLUTION_MS: i64 = 1_000;
 /// Purged documents above which maintenance reclaims space without waiting for the next flush.
 const RECLAIM_THRESHOLD_ROWS: u64 = 100;
 
-impl Engine {
-    /// Permanently deletes the expired documents and returns their number. Errors and cancel safety: as `write`.
-    #[boxed]
-    pub async fn expire(&self, name: &NamespaceName) -> Result<u64> {
-        let attempt = || async {
-            let namespace = self.catalog.require(name).await?;
-            let count = purge_expired(&namespace, 0).await;
-            Attempt::from_outcome(namespace, self.shared.inspect_damage(count))
-        };
-        self.catalog.retry(name, attempt).await
-    }
-
-    /// Purges what is due in each open namespace, once per maintenance interval, until the engine drains. Cancel safe.
-    #[boxed]
-    pub async fn run_maintenance(&self) {
-        let interval_ms = self.shared.options.maintenance_ms;
-        while interval_ms > 0
-            && within_ms(interval_ms, self.shared.shutdown.triggered())
-                .await
-                .is_none()
-        {
-            for namespace in self.catalog.open_namespaces() {
-                maintain_or_warn(&namespace).await;
-            }
-        }
-    }
-}
-
 /// Runs the maintenance of one namespace and logs a failure, which the next interval retries.
-pub(super) async fn maintain_or_warn(namespace: &Arc<Namespace>) {
+pub(crate) async fn maintain_or_warn(namespace: &Arc<Namespace>) {
     if !namespace.shared.shutdown.is_triggered()
         && let Err(error) = maintain_hidden(namespace).await
     {
@@ -100,7 +69,7 @@ async fn reclaim(namespace: &Arc<Namespace>) -> Result<()> {
 }
 
 /// Runs a requested compaction, with the purges that precede it.
-pub(super) async fn purge_and_compact(
+pub(crate) async fn purge_and_compact(
     namespace: &Arc<Namespace>,
     if_needed: bool,
 ) -> Result<CompactionReport> {
@@ -132,7 +101,7 @@ async fn purge_after_grace(namespace: &Arc<Namespace>) -> Result<u64> {
 }
 
 /// Purges the documents that expired `grace_ms` ago by both this node's clock and the store's.
-async fn purge_expired(namespace: &Arc<Namespace>, grace_ms: u64) -> Result<u64> {
+pub(crate) async fn purge_expired(namespace: &Arc<Namespace>, grace_ms: u64) -> Result<u64> {
     let shared = &namespace.shared;
     let store_ms = shared
         .store_time_or_own()
@@ -195,7 +164,7 @@ async fn purge(namespace: &Arc<Namespace>, purge: Purge) -> Result<u64> {
     });
     let (request, mut n_purged) = (WriteRequest { batch, key: None }, 0);
     loop {
-        let outcome = write::write(namespace, request.clone()).await?;
+        let outcome = super::write(namespace, request.clone()).await?;
         let n_rows = outcome.rows_deleted.unwrap_or(0);
         namespace.shared.metrics.write.count_purged(purge, n_rows);
         n_purged += n_rows;

@@ -6,8 +6,7 @@ use super::pace::{self, BATCH_MIN, BatchSize, RETRY_MS};
 use super::places::Places;
 use super::texts::{StoredText, ids_after, read_texts, unembedded_filter};
 use crate::boxed;
-use crate::engine::Engine;
-use crate::engine::models::ModelCharge;
+use crate::catalog::{Catalog, ModelCharge};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::WriteEntry;
 use crate::lsm::state::Lifecycle;
@@ -45,7 +44,7 @@ pub(super) fn running_backfills(state: &State) -> impl Iterator<Item = (&str, &E
 
 /// This server's work on one backfill.
 pub(super) struct BackfillJob<'a> {
-    engine: &'a Engine,
+    catalog: &'a Catalog,
     places: &'a Places,
     namespace: Arc<Namespace>,
     target: String,
@@ -83,14 +82,14 @@ enum BatchOutcome {
 
 impl<'a> BackfillJob<'a> {
     pub(super) fn new(
-        engine: &'a Engine,
+        catalog: &'a Catalog,
         places: &'a Places,
         namespace: Arc<Namespace>,
         target: &str,
     ) -> Self {
-        let fleet = engine.shared.fleet.get();
+        let fleet = catalog.shared.fleet.get();
         Self {
-            engine,
+            catalog,
             places,
             target: target.to_owned(),
             batch_size: BatchSize::new(),
@@ -128,7 +127,7 @@ impl<'a> BackfillJob<'a> {
                 Ok(pause_ms) => sleep_ms(pause_ms).await,
                 // A handle whose log is gone never shows that.
                 Err(error) if error.kind() == ErrorKind::NotFound => {
-                    return self.engine.catalog.forget(&self.namespace);
+                    return self.catalog.forget(&self.namespace);
                 }
                 Err(error) => self.recover(&error).await,
             }
@@ -223,7 +222,7 @@ impl<'a> BackfillJob<'a> {
         let Some((view, texts)) = self.read(ids).await? else {
             return Ok(BatchOutcome::EndOfTurn(0));
         };
-        let shared = &self.engine.shared;
+        let shared = &self.catalog.shared;
         let n_texts = texts.len();
         if n_texts == 0 {
             return Ok(BatchOutcome::Done);
@@ -316,8 +315,8 @@ impl<'a> BackfillJob<'a> {
         let embedding = self.embedding_in(&view.state);
         let embedding =
             embedding.ok_or_else(|| Error::internal("texts were read without a backfill"))?;
-        let charge = ModelCharge::new(self.engine, &self.namespace.name, false);
-        let model = self.engine.shared.models.embedder_for(embedding).await?;
+        let charge = ModelCharge::new(self.catalog, &self.namespace.name, false);
+        let model = self.catalog.shared.models.embedder_for(embedding).await?;
         let dims = view.schema.dims_of(&self.target).unwrap_or(0);
         model
             .embed(texts, TextRole::Document, dims, &charge.meter)

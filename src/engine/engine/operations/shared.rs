@@ -4,18 +4,16 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::{Operation, Operations};
 use crate::boxed;
-use crate::engine::{Engine, Operation};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::fleet::ServerId;
-use crate::fleet::records::{OPERATIONS, OperationRecord, operation_key, parse_id, server_key};
+use crate::fleet::records::{OperationRecord, operation_key, parse_id, server_key};
 use crate::lsm::entry::Id16;
 use crate::runtime::clock::sleep_ms;
 use crate::store::GetOutcome;
 use crate::types::NamespaceName;
 
-const SWEEP_MS: u64 = 60 * 60 * 1_000;
-const RETENTION_MS: i64 = 24 * 60 * 60 * 1_000;
 /// Attempts to store the last status, and the pause between them in milliseconds. Polls say `running` until one succeeds.
 const STORE_ATTEMPTS: u32 = 60;
 const STORE_PAUSE_MS: u64 = 5_000;
@@ -23,21 +21,21 @@ const STORE_PAUSE_MS: u64 = 5_000;
 /// Renders the response to a poll.
 type Render = fn(&Operation) -> Value;
 
-impl Engine {
+impl Operations {
     /// Stores the response to a poll, now and when the operation ends. If that fails, only this node knows the operation.
     #[boxed]
-    pub async fn share_operation(&self, operation: Arc<Operation>, render: Render) {
+    pub async fn share(&self, operation: Arc<Operation>, render: Render) {
         let Some(server) = self.shared.fleet.get().map(|fleet| fleet.record.id) else {
             return;
         };
-        let (engine, ending) = (self.clone(), Arc::clone(&operation));
+        let (operations, ending) = (self.clone(), Arc::clone(&operation));
         self.shared.tasks.spawn(async move {
             ending.ended().await;
             for _ in 0..STORE_ATTEMPTS {
-                if engine
+                if operations
                     .store_status(server, &ending, true, render(&ending))
                     .await
-                    || !engine.ready()
+                    || !operations.shared.is_ready()
                 {
                     return;
                 }
@@ -73,7 +71,7 @@ impl Engine {
 
     /// Reads the response to a poll that any server has stored. Errors: `NotFound`, also if that server died first; `Unavailable`.
     #[boxed]
-    pub async fn shared_operation(&self, name: &NamespaceName, token: &str) -> Result<Value> {
+    pub async fn find_shared(&self, name: &NamespaceName, token: &str) -> Result<Value> {
         let not_found = |problem: &str| {
             Error::new(
                 ErrorKind::NotFound,
@@ -120,28 +118,5 @@ impl Engine {
                 .with_source(error)
         })?;
         Ok((record.namespace == *name).then_some(record))
-    }
-
-    /// Deletes old statuses, for ever.
-    pub(super) async fn sweep_operations(&self) {
-        loop {
-            sleep_ms(SWEEP_MS).await;
-            if let Err(error) = self.delete_old_statuses().await {
-                tracing::warn!(
-                    error = error.chain(),
-                    "cannot delete the statuses of old operations"
-                );
-            }
-        }
-    }
-
-    async fn delete_old_statuses(&self) -> Result<()> {
-        let now = self.shared.store_time_or_own().await?;
-        for entry in self.shared.bucket.list(OPERATIONS, None, None).await? {
-            if now.0 - entry.last_modified.0 > RETENTION_MS {
-                self.shared.bucket.delete(&entry.key).await?;
-            }
-        }
-        Ok(())
     }
 }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::FleetMember;
 use super::notify;
 use crate::boxed;
-use crate::engine::Engine;
 use crate::error::{Code, Result};
 use crate::fleet::messages::PeerRequest;
 use crate::fleet::records::pinned_key;
@@ -51,7 +51,7 @@ fn is_pinned(view: &View) -> bool {
     view.state.life == Lifecycle::Live && settings::replicas(&view.state.config).is_some()
 }
 
-impl Engine {
+impl FleetMember {
     /// Describes the spread of a namespace from memory, as of this node's last read of its log.
     pub fn distribution(&self, name: &NamespaceName) -> Distribution {
         self.catalog
@@ -84,7 +84,7 @@ impl Engine {
     }
 
     /// Has each server of a namespace load its share, and returns this one's progress.
-    pub(in crate::engine) fn warm_everywhere(&self, namespace: &Namespace) -> WarmProgress {
+    pub(crate) fn warm_everywhere(&self, namespace: &Namespace) -> WarmProgress {
         let shards = namespace.shards(&namespace.view());
         for member in shards.iter().flat_map(|shards| shards.placement.servers()) {
             if let Member::Remote(peer) = member {
@@ -105,24 +105,23 @@ impl Engine {
 
     /// Loads this server's share of namespaces, in order, until that would fill its cache.
     pub(super) fn warm_in_background(&self, names: Vec<NamespaceName>) {
-        let engine = self.clone();
+        let this = self.clone();
         self.shared.tasks.spawn(async move {
             // The other half stays with what is hot here.
-            let mut room_bytes = engine.shared.cache.room_bytes() / 2;
+            let mut room_bytes = this.shared.cache.room_bytes() / 2;
             for name in names {
                 if room_bytes > 0
-                    && engine.ready()
-                    && let Ok(namespace) = engine.open_live(&name).await
+                    && this.shared.is_ready()
+                    && let Ok(namespace) = this.catalog.open_live(&name).await
                 {
-                    room_bytes =
-                        room_bytes.saturating_sub(engine.warm_share(&namespace).bytes_total);
+                    room_bytes = room_bytes.saturating_sub(this.warm_share(&namespace).bytes_total);
                 }
             }
         });
     }
 
     /// Writes the marker of a pinned namespace. After a failure, any server that uses the namespace tries again.
-    pub(in crate::engine) async fn mark_pinned(&self, name: &NamespaceName) {
+    pub(crate) async fn mark_pinned(&self, name: &NamespaceName) {
         if let Some(fleet) = self.shared.fleet.get()
             && self
                 .shared
@@ -137,7 +136,7 @@ impl Engine {
 
     /// Runs for ever. A finished warm-up is forgotten after a while, so what was evicted is loaded again.
     pub(super) async fn keep_pinned_warm(&self, fleet: &Fleet) {
-        while self.ready() {
+        while self.shared.is_ready() {
             let marked_names = fleet.pinned_names.lock().clone();
             for namespace in self.active_namespaces() {
                 if is_pinned(&namespace.view()) && !marked_names.contains(&namespace.name) {
@@ -152,7 +151,7 @@ impl Engine {
                 }
             }
             *fleet.warm_names.lock() = warm_names;
-            self.next_tick(ROUND_MS).await;
+            self.shared.next_tick(ROUND_MS).await;
         }
     }
 
@@ -165,7 +164,7 @@ impl Engine {
             {
                 Ok(namespace)
             }
-            _ => self.open_live(name).await,
+            _ => self.catalog.open_live(name).await,
         };
         let namespace = match lookup {
             Ok(namespace) if is_pinned(&namespace.view()) => namespace,

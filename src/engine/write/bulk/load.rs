@@ -1,15 +1,14 @@
 //! Bulk loads: batches of upserts become segments without passing through the log.
 //!
 //! Owns: the order of commits, and the fallback to the log. Must not know: HTTP, file formats. Read [`BulkLoad::write`] first,
-//! then `src/engine/write/bulk/`, which decides what is buffered.
+//! then `buffer.rs`, which decides what is buffered.
 //! Protocol: `docs/decisions/0009-bulk-loads-write-segments.md`.
 
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::Engine;
-use super::requests::Committer;
+use super::{Run, RunBuffer};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
@@ -18,7 +17,8 @@ use crate::runtime::clock::sleep_ms;
 use crate::telemetry::Span;
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::write::{self, PaidVectors, Run, RunBuffer};
+use crate::write::PaidVectors;
+use crate::write::writer::{Committer, Writer};
 
 /// Time for which a logged write is retried, milliseconds: flushes make room within seconds.
 const RETRY_TIMEOUT_MS: u64 = 120_000;
@@ -28,7 +28,7 @@ const RETRY_DELAY_MS_MAX: u64 = 2_000;
 /// A bulk load into one namespace. Batches take effect in their order; all are durable once [`Self::flush`] returns.
 #[derive(Debug)]
 pub struct BulkLoad {
-    engine: Engine,
+    writer: Writer,
     name: NamespaceName,
     buffer: RunBuffer,
     /// The run that is being written while the next one fills.
@@ -52,11 +52,11 @@ struct RunOutcome {
 
 impl BulkLoad {
     /// Starts a load. The first batch creates the namespace if needed.
-    pub fn new(engine: &Engine, name: &NamespaceName) -> Self {
+    pub fn new(writer: &Writer, name: &NamespaceName) -> Self {
         Self {
-            engine: engine.clone(),
+            writer: writer.clone(),
             name: name.clone(),
-            buffer: RunBuffer::new(Arc::clone(&engine.shared), name.clone()),
+            buffer: RunBuffer::new(Arc::clone(&writer.shared), name.clone()),
             pending_commit: None,
             commits: Vec::new(),
             paid_vectors: PaidVectors::default(),
@@ -76,7 +76,7 @@ impl BulkLoad {
     /// Validates a batch, and buffers or commits it.
     ///
     /// Errors: `InvalidRequest` with `Fact::Row`, `TooLarge`, or the quota of tokens, for this batch, after which the load can
-    /// continue; otherwise as [`Engine::write`], possibly for an earlier batch.
+    /// continue; otherwise as `Engine::write`, possibly for an earlier batch.
     ///
     /// Cancellation ends the load with a prefix of its batches written.
     #[boxed]
@@ -89,7 +89,7 @@ impl BulkLoad {
             self.flush().await?;
             self.buffer.resume_compaction();
             let outcome =
-                commit_to_log(&self.engine, &self.name, batch, key, &self.paid_vectors).await?;
+                commit_to_log(&self.writer, &self.name, batch, key, &self.paid_vectors).await?;
             self.buffer.record_logged(outcome.bytes_written);
             self.commits.push(outcome);
         }
@@ -124,7 +124,7 @@ impl BulkLoad {
         if !self.buffer.accepts(batch) {
             return Ok(false);
         }
-        let Some(namespace) = self.engine.catalog.get(&self.name) else {
+        let Some(namespace) = self.writer.catalog.get(&self.name) else {
             return Ok(false);
         };
         let pending_batch = match self.buffer.bind(&namespace, batch, key).await {
@@ -152,21 +152,21 @@ impl BulkLoad {
         let Some(run) = self.buffer.take_run().map(Arc::new) else {
             return Ok(());
         };
-        let (engine, name) = (self.engine.clone(), self.name.clone());
+        let (writer, name) = (self.writer.clone(), self.name.clone());
         let draft = async {
-            let namespace = engine.catalog.require(&name).await?;
-            write::draft_segment(&namespace, &run).await
+            let namespace = writer.catalog.require(&name).await?;
+            super::draft_segment(&namespace, &run).await
         }
         .await;
         self.wait().await?;
         let (sender, outcome) = oneshot::channel();
         let is_large = self.buffer.is_large(&run);
-        self.engine
+        self.writer
             .shared
             .tasks
             .spawn(Span::child("bulk.run").scope(async move {
                 // The client may have disconnected.
-                let _ = sender.send(write_run(&engine, &name, run, draft).await);
+                let _ = sender.send(write_run(&writer, &name, run, draft).await);
             }));
         self.pending_commit = Some(PendingCommit { outcome, is_large });
         Ok(())
@@ -189,17 +189,17 @@ impl BulkLoad {
 
 /// Writes a run as a segment, or else through the log.
 async fn write_run(
-    engine: &Engine,
+    writer: &Writer,
     name: &NamespaceName,
     run: Arc<Run>,
     draft: Result<SegmentDraft>,
 ) -> RunOutcome {
     let as_segment = async {
-        let namespace = engine.catalog.require(name).await?;
-        if write::needs_log(&engine.shared, name) {
+        let namespace = writer.catalog.require(name).await?;
+        if super::needs_log(&writer.shared, name) {
             return Err(Error::unavailable("a quota was set during the load"));
         }
-        let commit = write::commit_run(&namespace, &run, draft?).await;
+        let commit = super::commit_run(&namespace, &run, draft?).await;
         commit.inspect(|commit| namespace.account.add_write(commit))
     };
     let error = match as_segment.await {
@@ -218,13 +218,13 @@ async fn write_run(
     let log_batches = async {
         for (index, batch) in run.batches.iter().enumerate() {
             let run = Arc::clone(&run);
-            let upserts = engine
+            let upserts = writer
                 .shared
                 .compute
                 .run(move || run.upserts(index))
                 .await?;
             commits.push(
-                commit_to_log(engine, name, &upserts, batch.key, &PaidVectors::default()).await?,
+                commit_to_log(writer, name, &upserts, batch.key, &PaidVectors::default()).await?,
             );
         }
         Ok::<_, Error>(())
@@ -249,16 +249,16 @@ async fn write_run(
 
 /// Commits a batch to the log, and waits for flushes that make room for it.
 async fn commit_to_log(
-    engine: &Engine,
+    writer: &Writer,
     name: &NamespaceName,
     batch: &WriteBatch,
     key: Option<IdempotencyKey>,
     paid_vectors: &PaidVectors,
 ) -> Result<WriteOutcome> {
-    let clock = &engine.shared.clock;
+    let clock = &writer.shared.clock;
     let deadline_ms = clock.monotonic_ms() + RETRY_TIMEOUT_MS;
     loop {
-        let error = match engine
+        let error = match writer
             .write_by(
                 Committer::ThisServer,
                 name,
@@ -279,7 +279,7 @@ async fn commit_to_log(
             error.code(),
             Code::QuotaExceeded | Code::ModelRateLimited | Code::ModelUnavailable
         );
-        if !is_transient || clock.monotonic_ms() >= deadline_ms || !engine.ready() {
+        if !is_transient || clock.monotonic_ms() >= deadline_ms || !writer.shared.is_ready() {
             return Err(error);
         }
         sleep_ms(

@@ -1,9 +1,9 @@
-//! The calls through which the finder (`src/engine/background/`) discovers and flushes unflushed rows.
+//! The calls through which the finder discovers and flushes unflushed rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Engine, expiry};
+use super::Jobs;
 use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Error, Result};
@@ -12,10 +12,11 @@ use crate::maintain;
 use crate::namespace::{DirtyNote, Namespace, flushed_seq_if_dirty};
 use crate::query::request::Consistency;
 use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
+use crate::write::expiry;
 
 /// The in-memory flush status of an open namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OpenTail {
+pub(super) struct OpenTail {
     /// The namespace name.
     pub name: NamespaceName,
     /// The last flushed seq.
@@ -26,7 +27,7 @@ pub struct OpenTail {
 
 /// The outcome of flushing a namespace for the finder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AttendOutcome {
+pub(super) enum AttendOutcome {
     /// There was nothing to flush, or no such namespace.
     Nothing,
     /// All of its rows are in segments.
@@ -69,19 +70,19 @@ impl<F: FnOnce(Result<AttendOutcome>)> Drop for CompletionGuard<F> {
     }
 }
 
-impl Engine {
+impl Jobs {
     /// Resolves when a commit adds a dirty note. Cancel safe.
-    pub async fn dirtied(&self) {
+    pub(super) async fn dirtied(&self) {
         self.shared.dirty.note_added().await;
     }
 
     /// Takes the notes made since the last call.
-    pub fn take_dirty_notes(&self) -> BTreeMap<NamespaceId, DirtyNote> {
+    pub(super) fn take_dirty_notes(&self) -> BTreeMap<NamespaceId, DirtyNote> {
         self.shared.dirty.take()
     }
 
     /// All open namespaces, from memory.
-    pub fn open_tails(&self) -> BTreeMap<NamespaceId, OpenTail> {
+    pub(super) fn open_tails(&self) -> BTreeMap<NamespaceId, OpenTail> {
         let namespaces = self.catalog.open_namespaces();
         let tail = |namespace: &Arc<Namespace>| OpenTail {
             name: namespace.name.clone(),
@@ -104,30 +105,19 @@ impl Engine {
         self.catalog.close_idle(idle_ms)
     }
 
-    #[doc(hidden)]
-    #[deprecated = "use `flush_if_dirty`"]
-    pub fn attend(
-        &self,
-        name: NamespaceName,
-        id: NamespaceId,
-        on_complete: impl FnOnce(Result<AttendOutcome>) + Send + 'static,
-    ) {
-        self.flush_if_dirty(name, id, on_complete);
-    }
-
     /// Flushes one incarnation if it has unflushed rows and passes the outcome to `on_complete`. Runs on an engine task, which
     /// `finish` waits for.
-    pub fn flush_if_dirty(
+    pub(super) fn flush_if_dirty(
         &self,
         name: NamespaceName,
         id: NamespaceId,
         on_complete: impl FnOnce(Result<AttendOutcome>) + Send + 'static,
     ) {
-        let engine = self.clone();
+        let jobs = self.clone();
         let on_complete = CompletionGuard(Some(on_complete));
         self.shared.tasks.spawn(async move {
-            let attempt = || engine.try_flush_if_dirty(&name, id);
-            on_complete.complete(engine.catalog.retry(&name, attempt).await);
+            let attempt = || jobs.try_flush_if_dirty(&name, id);
+            on_complete.complete(jobs.catalog.retry(&name, attempt).await);
         });
     }
 
@@ -136,7 +126,7 @@ impl Engine {
         name: &NamespaceName,
         id: NamespaceId,
     ) -> Result<Attempt<AttendOutcome>> {
-        if !self.ready() {
+        if !self.shared.is_ready() {
             return Ok(Attempt::Done(AttendOutcome::Busy));
         }
         let Some(namespace) = self.catalog.find(name).await? else {

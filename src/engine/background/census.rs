@@ -7,10 +7,12 @@ use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
 
-use super::Engine;
+use crate::ThreadSafe;
 use crate::boxed;
+use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::format::path;
+use crate::namespace::NodeState;
 use crate::namespace::SizeBasis;
 use crate::query::request::Consistency;
 use crate::runtime::clock::within_ms;
@@ -32,7 +34,7 @@ const SLOTS_PER_LISTING: usize = 1_000;
 const WAIT_MS: u64 = 2_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Census {
+struct CensusState {
     /// The monotonic time of the next census. Locked while an update runs.
     next_ms: Arc<tokio::sync::Mutex<u64>>,
     findings: Mutex<Findings>,
@@ -50,33 +52,58 @@ struct Size {
     footprint: Footprint,
 }
 
-impl Census {
-    pub(super) fn forget(&self, name: &NamespaceName) {
-        self.findings.lock().namespaces.remove(name);
-    }
+/// The sizes of all namespaces.
+#[derive(Debug, Clone, ThreadSafe)]
+pub struct Census {
+    shared: Arc<NodeState>,
+    catalog: Arc<Catalog>,
+    state: Arc<CensusState>,
 }
 
-impl Engine {
+impl Census {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        Self {
+            shared: Arc::clone(&catalog.shared),
+            catalog: Arc::clone(catalog),
+            state: Arc::default(),
+        }
+    }
+
+    /// Forgets a namespace that was deleted.
+    pub(crate) fn forget(&self, name: &NamespaceName) {
+        self.state.findings.lock().namespaces.remove(name);
+    }
+
+    /// Lists the usage of all open namespaces, as this node last saw them.
+    pub fn usage(&self) -> Vec<Usage> {
+        let now_ms = self.shared.clock.monotonic_ms();
+        self.catalog
+            .open_namespaces()
+            .iter()
+            .filter_map(|namespace| namespace.usage(now_ms))
+            .collect()
+    }
+
     /// Updates the sizes that [`inventory`](Self::inventory) reports. Slow work goes on in the background. Cancel safe.
     #[boxed]
-    pub async fn update_inventory(&self) {
-        let Ok(mut next_ms) = Arc::clone(&self.census.next_ms).try_lock_owned() else {
+    pub async fn update(&self) {
+        let Ok(mut next_ms) = Arc::clone(&self.state.next_ms).try_lock_owned() else {
             return;
         };
-        let engine = self.clone();
+        let census = self.clone();
         let update = self.shared.run_detached(async move {
             let update = async {
-                engine.measure_open_namespaces().await;
-                let clock = &engine.shared.clock;
-                if engine.shared.options.takes_census && clock.monotonic_ms() >= *next_ms {
+                census.measure_open_namespaces().await;
+                let clock = &census.shared.clock;
+                if census.shared.options.takes_census && clock.monotonic_ms() >= *next_ms {
                     let pause_ms =
-                        PAUSE_MS_MIN.max(PAUSE_MS_PER_LISTING * engine.take_census().await);
+                        PAUSE_MS_MIN.max(PAUSE_MS_PER_LISTING * census.take_census().await);
                     *next_ms = clock.monotonic_ms() + pause_ms;
                 }
             };
             tokio::select! {
                 biased;
-                () = engine.draining() => {}
+                () = census.shared.shutdown.triggered() => {}
                 () = update => {}
             }
             Ok(())
@@ -86,7 +113,7 @@ impl Engine {
 
     /// The sizes of the open namespaces, and of the others as they were last seen. Makes no store request.
     pub fn inventory(&self) -> Inventory {
-        let (open_usages, findings) = (self.usage(), self.census.findings.lock());
+        let (open_usages, findings) = (self.usage(), self.state.findings.lock());
         let sizes = findings.namespaces.iter();
         let mut usages: BTreeMap<NamespaceName, Usage> = sizes
             .clone()
@@ -151,7 +178,7 @@ impl Engine {
                 },
             );
         }
-        let namespaces = &mut self.census.findings.lock().namespaces;
+        let namespaces = &mut self.state.findings.lock().namespaces;
         if !self.shared.options.takes_census {
             // Nothing would remove those that other servers delete.
             namespaces.clear();
@@ -167,15 +194,15 @@ impl Engine {
 
     /// Visits the namespaces, and returns the number of listings that it took.
     async fn take_census(&self) -> u64 {
-        let Ok(page) = self.list("", None, NAMESPACES_MAX).await else {
-            self.census.findings.lock().is_complete = false;
+        let Ok(page) = self.catalog.list("", None, NAMESPACES_MAX).await else {
+            self.state.findings.lock().is_complete = false;
             return 1;
         };
         let is_listed = |name: &NamespaceName| {
             page.names.contains(name)
                 || (page.next_after.is_some() && self.catalog.get(name).is_some())
         };
-        self.census
+        self.state
             .findings
             .lock()
             .namespaces
@@ -188,7 +215,7 @@ impl Engine {
             is_complete &= n_slots.is_ok();
             n_listings += 1 + (n_slots.unwrap_or(0) / SLOTS_PER_LISTING) as u64;
         }
-        self.census.findings.lock().is_complete = is_complete;
+        self.state.findings.lock().is_complete = is_complete;
         n_listings
     }
 
@@ -200,7 +227,7 @@ impl Engine {
         };
         let view = namespace.view_at(Consistency::Strong).await?;
         let Some(usage) = namespace.usage(0) else {
-            self.census.forget(&name);
+            self.forget(&name);
             return Ok(0);
         };
         let footprint = namespace.footprint_by(SizeBasis::Estimate, &view).await?;
@@ -214,7 +241,7 @@ impl Engine {
             requests: None,
             ..usage
         };
-        self.census
+        self.state
             .findings
             .lock()
             .namespaces

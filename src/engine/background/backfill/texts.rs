@@ -16,14 +16,14 @@ use crate::types::{DocId, NamespaceSchema, Value};
 const IDS_PER_SCAN: usize = 1 << 18;
 
 /// A text that is not blank.
-pub(super) struct StoredText {
-    pub(super) id: DocId,
-    pub(super) text: Arc<str>,
-    pub(super) vector: Option<Arc<[f32]>>,
+pub(crate) struct StoredText {
+    pub(crate) id: DocId,
+    pub(crate) text: Arc<str>,
+    pub(crate) vector: Option<Arc<[f32]>>,
 }
 
 /// The documents that have the text of an embedding, which may be blank.
-pub(super) fn text_filter(schema: &NamespaceSchema, target: &str) -> Option<BoundFilter> {
+pub(crate) fn text_filter(schema: &NamespaceSchema, target: &str) -> Option<BoundFilter> {
     let text = schema.get(&schema.get(target)?.embedding.as_ref()?.source)?;
     Some(BoundFilter::Not(Box::new(BoundFilter::Missing(text.id))))
 }
@@ -36,7 +36,7 @@ pub(crate) fn unembedded_filter(schema: &NamespaceSchema, target: &str) -> Optio
 }
 
 /// The first ids after `last_id` that match a filter, and whether there are more.
-pub(super) async fn ids_after(
+pub(crate) async fn ids_after(
     namespace: &Arc<Namespace>,
     view: &View,
     filter: BoundFilter,
@@ -66,7 +66,7 @@ pub(super) async fn ids_after(
 }
 
 /// Reads the texts that the ascending `ids` have in `source`, with their vectors in `target`.
-pub(super) async fn read_texts(
+pub(crate) async fn read_texts(
     namespace: &Namespace,
     view: &Arc<View>,
     (source, target): (&str, &str),

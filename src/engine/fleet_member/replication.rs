@@ -6,8 +6,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use super::FleetMember;
 use super::notify;
-use crate::engine::Engine;
 use crate::fleet::ServerRecord;
 use crate::fleet::messages::PeerRequest;
 use crate::fleet::report::{LogPosition, ReplicaStatus, ReplicationStats, ServerReport};
@@ -53,9 +53,9 @@ struct Backlog {
 
 impl Follower {
     /// Starts catching up where another server is ahead, and publishes this node's report.
-    pub(super) fn step(&mut self, engine: &Engine, fleet: &Fleet) {
+    pub(super) fn step(&mut self, member: &FleetMember, fleet: &Fleet) {
         let (shared, namespaces, peers) =
-            (&engine.shared, engine.active_namespaces(), fleet.peers());
+            (&member.shared, member.active_namespaces(), fleet.peers());
         let metrics = &shared.metrics.fleet;
         let reports: Vec<_> = peers
             .iter()
@@ -72,7 +72,7 @@ impl Follower {
             .unwrap_or(0);
         let earlier_report = fleet.report.load_full();
         let mut report = ServerReport {
-            is_available: fleet.reaches_bucket() && engine.ready(),
+            is_available: fleet.reaches_bucket() && member.shared.is_ready(),
             positions: namespaces
                 .iter()
                 .map(|namespace| position(namespace))
@@ -190,7 +190,7 @@ fn segment_bytes(namespace: &Namespace) -> u64 {
         .sum()
 }
 
-impl Engine {
+impl FleetMember {
     /// Returns the status of all servers from memory; `None` if this node has joined no fleet.
     pub fn replication(&self) -> Option<Replication> {
         let fleet = self.shared.fleet.get()?;

@@ -1,7 +1,9 @@
 //! Long-running operations that a client can start and poll.
 //!
-//! The node running an operation tracks it until a while after it ends, and `fleet/operations.rs` tells the others. Its effects are in
+//! The node running an operation tracks it until a while after it ends, and `shared.rs` tells the others. Its effects are in
 //! the log, so a crash loses the result but not the work.
+
+mod shared;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,16 +12,20 @@ use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, TryFutureExt};
 use tokio::sync::oneshot;
 
-use super::{Engine, expiry};
+use crate::ThreadSafe;
 use crate::boxed;
+use crate::catalog::Catalog;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::history::backup::BackupReport;
+use crate::history::iceberg;
 use crate::history::{CopyReport, MergeReport, UndoReport};
 use crate::maintain::CompactionReport;
+use crate::namespace::NodeState;
 use crate::namespace::inherit_creation_guard;
 use crate::telemetry::Span;
 use crate::types::lock::Mutex;
 use crate::types::{NamespaceName, Timestamp};
+use crate::write::expiry;
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
 const TRACKED_OPERATIONS_MAX: usize = 256;
@@ -55,8 +61,8 @@ pub enum Report {
 /// Work that may outlast its request.
 #[derive(Debug)]
 pub struct Operation {
-    pub(super) id: u128,
-    pub(super) namespace: NamespaceName,
+    id: u128,
+    namespace: NamespaceName,
     /// Whether it is a compaction.
     pub is_compaction: bool,
     /// Start time, by this node's clock.
@@ -86,9 +92,9 @@ type OutcomeSender = oneshot::Sender<OperationOutcome>;
 
 /// The operations that this node tracks, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Operations(Mutex<VecDeque<Arc<Operation>>>);
+struct OperationList(Mutex<VecDeque<Arc<Operation>>>);
 
-impl Operations {
+impl OperationList {
     /// Registers an operation. Errors: `Unavailable` if too many are running.
     fn begin(
         &self,
@@ -150,39 +156,55 @@ impl Operations {
     }
 }
 
-impl Engine {
-    /// Merges segments, removes deleted rows and waits for completion. With `if_needed`, runs only due merges; otherwise
-    /// fully compacts all writes acknowledged before this call. Soft-deleted documents are purged first: with `if_needed`,
-    /// only if they reach a threshold.
-    ///
-    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object; no documents are lost. Cancel
-    /// safe: a started merge continues.
-    #[boxed]
-    pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<CompactionReport> {
-        let operation = self.begin_compaction(name, if_needed).await?;
-        match &operation.ended().await.outcome {
-            Ok(Report::Compaction(report)) => Ok(report.clone()),
-            Ok(other) => Err(Error::internal(format!(
-                "a compaction ended with {other:?}"
-            ))),
-            Err(error) => Err(error.duplicate()),
+/// The long operations of a node.
+#[derive(Debug, Clone, ThreadSafe)]
+pub struct Operations {
+    shared: Arc<NodeState>,
+    catalog: Arc<Catalog>,
+    list: Arc<OperationList>,
+}
+
+impl Operations {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        Self {
+            shared: Arc::clone(&catalog.shared),
+            catalog: Arc::clone(catalog),
+            list: Arc::default(),
         }
     }
 
-    /// Like `compact`, but returns once the namespace is open. Errors: `NotFound`, `Unavailable`.
+    /// Like `Engine::compact`, but returns once the namespace is open. Errors: `NotFound`, `Unavailable`.
     #[boxed]
     pub async fn begin_compaction(
         &self,
         name: &NamespaceName,
         if_needed: bool,
     ) -> Result<Arc<Operation>> {
-        let namespace = self.open_live(name).await?;
+        let namespace = self.catalog.open_live(name).await?;
         let work = async move {
             namespace
                 .shared
                 .inspect_damage(expiry::purge_and_compact(&namespace, if_needed).await)
         };
         self.spawn_operation(name, true, work.map_ok(Report::Compaction).boxed())
+    }
+
+    /// Starts to rewrite up to `max_segments` of the segments that Iceberg readers would misread. Errors: `NotFound`, `Unavailable`.
+    #[boxed]
+    pub async fn begin_rewrite(
+        &self,
+        name: &NamespaceName,
+        max_segments: usize,
+    ) -> Result<Arc<Operation>> {
+        let namespace = self.catalog.open_live(name).await?;
+        let work = async move {
+            let report = iceberg::rewrite_outdated(&namespace, max_segments).await;
+            namespace
+                .shared
+                .inspect_damage(report)
+                .map(Report::Compaction)
+        };
+        self.spawn_operation(name, true, work.boxed())
     }
 
     /// Starts other work on a namespace as an operation. Errors: `Unavailable` if too many are running.
@@ -195,7 +217,7 @@ impl Engine {
         self.spawn_operation(name, false, work.boxed())
     }
 
-    pub(super) fn spawn_operation(
+    fn spawn_operation(
         &self,
         name: &NamespaceName,
         is_compaction: bool,
@@ -203,9 +225,9 @@ impl Engine {
     ) -> Result<Arc<Operation>> {
         let shared = Arc::clone(&self.shared);
         let id = shared.entropy.next_u128();
-        let (operation, sender) =
-            self.operations
-                .begin(name, id, shared.clock.now(), is_compaction)?;
+        let (operation, sender) = self
+            .list
+            .begin(name, id, shared.clock.now(), is_compaction)?;
         self.shared.tasks.spawn(async move {
             let outcome = work.await;
             let ended_at = shared.clock.now();
@@ -219,8 +241,8 @@ impl Engine {
     }
 
     /// Finds an operation that this node started on a namespace. Errors: `NotFound`, also after eviction.
-    pub fn operation(&self, name: &NamespaceName, token: &str) -> Result<Arc<Operation>> {
-        self.operations.find(name, token).ok_or_else(|| {
+    pub fn find(&self, name: &NamespaceName, token: &str) -> Result<Arc<Operation>> {
+        self.list.find(name, token).ok_or_else(|| {
             Error::new(
                 ErrorKind::NotFound,
                 Code::OperationNotFound,
@@ -238,13 +260,13 @@ mod tests {
         NamespaceName::parse(text).expect("a legal name")
     }
 
-    fn begin(operations: &Operations, id: u128) -> Result<(Arc<Operation>, OutcomeSender)> {
+    fn begin(operations: &OperationList, id: u128) -> Result<(Arc<Operation>, OutcomeSender)> {
         operations.begin(&name("books"), id, Timestamp(5), true)
     }
 
     #[tokio::test]
     async fn operation_is_found_by_namespace_and_token_and_keeps_its_outcome() {
-        let operations = Operations::default();
+        let operations = OperationList::default();
         let (operation, sender) = begin(&operations, 7).expect("room");
         let token = operation.token();
         assert!(operations.find(&name("films"), &token).is_none());
@@ -266,7 +288,7 @@ mod tests {
 
     #[tokio::test]
     async fn operation_whose_task_ends_without_a_result_has_an_unknown_outcome() {
-        let (operation, sender) = begin(&Operations::default(), 7).expect("room");
+        let (operation, sender) = begin(&OperationList::default(), 7).expect("room");
         drop(sender);
         let ended = operation.ended().await;
         let error = ended.outcome.as_ref().expect_err("nobody answers");
@@ -275,7 +297,7 @@ mod tests {
 
     #[test]
     fn one_namespace_leaves_places_to_the_others() {
-        let operations = Operations::default();
+        let operations = OperationList::default();
         let running =
             (0..NAMESPACE_OPERATIONS_MAX as u128).map(|id| begin(&operations, id).expect("room"));
         let mut running = Vec::from_iter(running);
@@ -291,10 +313,11 @@ mod tests {
 
     #[test]
     fn oldest_finished_operation_is_evicted_but_never_a_running_one() {
-        let operations = Operations::default();
+        let operations = OperationList::default();
         let own_name = |id: u128| name(&format!("books-{id}"));
-        let begin =
-            |operations: &Operations, id| operations.begin(&own_name(id), id, Timestamp(5), true);
+        let begin = |operations: &OperationList, id| {
+            operations.begin(&own_name(id), id, Timestamp(5), true)
+        };
         let mut running: Vec<_> = (0..TRACKED_OPERATIONS_MAX as u128)
             .map(|id| begin(&operations, id).expect("room"))
             .collect();

@@ -4,13 +4,12 @@
 //! change. One pass in the order of ids therefore completes the work, and any server can take it up from the documents alone.
 //! Reasons: `docs/decisions/0020-backfills-keep-no-cursor.md`.
 //!
-//! Read `job.rs` first. `pace.rs` decides its batches and waits, `texts.rs` reads its documents, and `check.rs` serves `fsck`.
+//! Read `job.rs` first. `pace.rs` decides its batches and waits, and `texts.rs` reads its documents.
 
-mod check;
 mod job;
 mod pace;
 mod places;
-mod texts;
+pub(crate) mod texts;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -19,11 +18,9 @@ use std::sync::Arc;
 use futures::future::{Either, select};
 use futures::stream::{FuturesUnordered, StreamExt};
 
-pub use self::check::{EmbeddingCheck, VectorFault, VectorFinding, check_embeddings};
 use self::job::{BackfillJob, running_backfills};
 use self::places::Places;
-pub(super) use self::texts::unembedded_filter;
-use super::Engine;
+use super::Jobs;
 use crate::boxed;
 use crate::runtime::clock::sleep_ms;
 
@@ -39,14 +36,14 @@ pub enum ModelLoading {
     OnFirstUse,
 }
 
-impl Engine {
+impl Jobs {
     /// Loads the local models, then runs the backfills of the open namespaces, until the engine drains. Cancel safe.
     pub async fn run_models(&self) {
         self.run_models_with(ModelLoading::AtStart).await;
     }
 
     #[boxed]
-    pub(crate) async fn run_models_with(&self, loading: ModelLoading) {
+    pub(super) async fn run_models_with(&self, loading: ModelLoading) {
         if !self.shared.models.is_empty() {
             let load = async {
                 if loading == ModelLoading::AtStart {
@@ -68,7 +65,12 @@ impl Engine {
                     let key = (namespace.id(), target.to_owned());
                     let has_model = self.shared.models.embedder(&embedding.model).is_ok();
                     if has_model && started.insert(key.clone()) {
-                        let job = BackfillJob::new(self, &places, Arc::clone(&namespace), target);
+                        let job = BackfillJob::new(
+                            &self.catalog,
+                            &places,
+                            Arc::clone(&namespace),
+                            target,
+                        );
                         jobs.push(async move { (job.run().await, key).1 });
                     }
                 }

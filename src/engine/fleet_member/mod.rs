@@ -3,7 +3,6 @@
 //! Owns: what a node does for the others. Must not know: sockets, credentials. Read `calls.rs` next.
 
 mod calls;
-mod operations;
 mod pinning;
 mod replication;
 
@@ -14,14 +13,17 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all, ready};
 
 use self::replication::Follower;
-use super::Engine;
+use crate::ThreadSafe;
 use crate::boxed;
+use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::fleet::messages::PeerRequest;
+use crate::fleet::records::OPERATIONS;
 use crate::fleet::{ServerId, ServerRecord};
 use crate::lsm::entry::Id16;
+use crate::namespace::NodeState;
 use crate::peers::{Fleet, PING_INTERVAL_MS, Peer, Transport};
-use crate::runtime::clock::within_ms;
+use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::types::NamespaceName;
 use crate::types::role::ServerRole;
 
@@ -32,11 +34,28 @@ pub use self::replication::Replication;
 const NOTICE_MS: u64 = 500;
 /// The most recently used namespaces that a server hands over when it leaves.
 const HANDED_OVER_MAX: usize = 32;
+/// The interval at which old statuses of operations are deleted, and their age then, milliseconds.
+const SWEEP_MS: u64 = 60 * 60 * 1_000;
+const RETENTION_MS: i64 = 24 * 60 * 60 * 1_000;
 
-impl Engine {
-    /// Announces this node to the other servers, once. The caller then keeps [`run_fleet`](Self::run_fleet) running.
+/// This node among the servers of its bucket.
+#[derive(Debug, Clone, ThreadSafe)]
+pub struct FleetMember {
+    shared: Arc<NodeState>,
+    catalog: Arc<Catalog>,
+}
+
+impl FleetMember {
+    pub(crate) fn new(catalog: &Arc<Catalog>) -> Self {
+        Self {
+            shared: Arc::clone(&catalog.shared),
+            catalog: Arc::clone(catalog),
+        }
+    }
+
+    /// Announces this node to the other servers, once. The caller then keeps [`run`](Self::run) running.
     #[boxed]
-    pub async fn join_fleet(&self, record: ServerRecord, transport: Arc<dyn Transport>) {
+    pub async fn join(&self, record: ServerRecord, transport: Arc<dyn Transport>) {
         let fleet = self
             .shared
             .fleet
@@ -74,7 +93,7 @@ impl Engine {
 
     /// Keeps in touch with the other servers, follows their commits and keeps pinned namespaces warm, for ever. Cancel safe.
     #[boxed]
-    pub async fn run_fleet(&self) {
+    pub async fn run(&self) {
         let Some(fleet) = self.shared.fleet.get() else {
             return;
         };
@@ -85,7 +104,7 @@ impl Engine {
                     fleet.ping_due_peers().await;
                     follower.step(self, fleet);
                 };
-                join(round, self.next_tick(PING_INTERVAL_MS)).await;
+                join(round, self.shared.next_tick(PING_INTERVAL_MS)).await;
             }
         };
         futures::join!(
@@ -125,9 +144,37 @@ impl Engine {
         join_all(notices).await;
     }
 
+    /// Deletes old statuses of operations, for ever.
+    async fn sweep_operations(&self) {
+        loop {
+            sleep_ms(SWEEP_MS).await;
+            if let Err(error) = self.delete_old_statuses().await {
+                tracing::warn!(
+                    error = error.chain(),
+                    "cannot delete the statuses of old operations"
+                );
+            }
+        }
+    }
+
+    async fn delete_old_statuses(&self) -> Result<()> {
+        let now = self.shared.store_time_or_own().await?;
+        for entry in self.shared.bucket.list(OPERATIONS, None, None).await? {
+            if now.0 - entry.last_modified.0 > RETENTION_MS {
+                self.shared.bucket.delete(&entry.key).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records a request under a quota, and returns how many of `n_servers` get requests for the namespace.
+    pub fn claim_quota_share(&self, name: &NamespaceName, n_servers: u64) -> u64 {
+        self.shared.claim_quota_share(name, n_servers)
+    }
+
     /// Deletes this node's heartbeat.
     #[boxed]
-    pub async fn leave_fleet(&self) {
+    pub async fn leave(&self) {
         if let Some(fleet) = self.shared.fleet.get() {
             fleet.withdraw().await;
         }
@@ -136,14 +183,6 @@ impl Engine {
     /// Finds the server that a call claims to come from. The caller checks the claim against its record.
     pub fn find_peer(&self, id: ServerId) -> Option<Arc<Peer>> {
         self.shared.fleet.get()?.caller(id)
-    }
-
-    /// Records a request under a quota, and returns how many of `n_servers` get requests for the namespace.
-    pub fn claim_quota_share(&self, name: &NamespaceName, n_servers: u64) -> u64 {
-        self.shared
-            .fleet
-            .get()
-            .map_or(n_servers, |fleet| fleet.claim_quota_share(name, n_servers))
     }
 }
 

@@ -5,19 +5,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Engine;
+use super::bind::BoundWrite;
 use super::bulk::BulkLoad;
+use super::embed::bind_draft;
+use super::widen::{self, fractional_paths, inexact_integers};
+use super::writer::Writer;
 use crate::boxed;
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::namespace::IdempotencyKey;
 use crate::types::document::{SchemaSpec, WriteBatch};
 use crate::types::operation::OperationKind;
 use crate::types::{NamespaceName, NamespaceSchema, limits};
-use crate::write::bind::BoundWrite;
-use crate::write::embed::bind_draft;
-use crate::write::widen::{self, fractional_paths, inexact_integers};
 
-impl Engine {
+impl Writer {
     /// Widens the `int` attributes to which the valid operations of `batch` give fractions. If that is impossible, those
     /// operations will fail.
     ///
@@ -61,7 +61,7 @@ impl Engine {
         if spec.attributes.is_empty() {
             return Ok(());
         }
-        match self.write(name, schema_change(spec, batch), None).await {
+        match self.write_here(name, schema_change(spec, batch)).await {
             Err(error) if error.kind() != ErrorKind::InvalidRequest => Err(error),
             _ => Ok(()),
         }
@@ -79,7 +79,7 @@ fn schema_change(spec: SchemaSpec, cause: &WriteBatch) -> WriteBatch {
 /// The widenings of one bulk load.
 #[derive(Debug, Clone)]
 pub struct Widener {
-    engine: Engine,
+    writer: Writer,
     name: NamespaceName,
     /// Attributes that keep their type: the load declared it, or their widening was refused.
     fixed_attributes: BTreeSet<String>,
@@ -88,9 +88,9 @@ pub struct Widener {
 
 impl Widener {
     /// Begins for a load whose user made these declarations.
-    pub fn new(engine: &Engine, name: &NamespaceName, declarations: &SchemaSpec) -> Self {
+    pub fn new(writer: &Writer, name: &NamespaceName, declarations: &SchemaSpec) -> Self {
         Self {
-            engine: engine.clone(),
+            writer: writer.clone(),
             name: name.clone(),
             fixed_attributes: declarations.attributes.keys().cloned().collect(),
             widened_attributes: BTreeSet::new(),
@@ -116,7 +116,7 @@ impl Widener {
             let Err(refusal) = load.write(batch, key).await else {
                 return Ok(());
             };
-            let view = self.engine.catalog.get(&self.name).map(|open| open.view());
+            let view = self.writer.catalog.get(&self.name).map(|open| open.view());
             let Some((row, spec)) =
                 view.and_then(|view| self.widening_for(&view.schema, batch, &refusal))
             else {
@@ -125,7 +125,7 @@ impl Widener {
             load.flush().await?;
             let names: Vec<String> = spec.attributes.keys().cloned().collect();
             let change = schema_change(spec, batch);
-            match self.engine.write(&self.name, change, None).await {
+            match self.writer.write_here(&self.name, change).await {
                 Ok(_) => self.widened_attributes.extend(names),
                 Err(error) if error.kind() == ErrorKind::InvalidRequest => {
                     self.fixed_attributes.extend(names);
@@ -147,7 +147,7 @@ impl Widener {
     ) -> Result<BoundWrite> {
         loop {
             self.check_exact(batch)?;
-            let refusal = match bind_draft(&self.engine.shared, &self.name, schema, batch) {
+            let refusal = match bind_draft(&self.writer.shared, &self.name, schema, batch) {
                 Ok(bound) => return Ok(bound),
                 Err(refusal) => refusal,
             };
@@ -164,8 +164,8 @@ impl Widener {
         batch: &WriteBatch,
         refusal: &Error,
     ) -> Option<(usize, SchemaSpec)> {
-        let (row, now) = (refusal.row()?, self.engine.shared.clock.now());
-        let format_level = self.engine.shared.options.format_level;
+        let (row, now) = (refusal.row()?, self.writer.shared.clock.now());
+        let format_level = self.writer.shared.options.format_level;
         let document = batch.upserts.get(row)?;
         let spec = widen::required_change(schema, batch, document, false, now, format_level);
         let may_widen =

@@ -1,0 +1,141 @@
+//! Entry points for queries. Each finds the namespace, retries if the name was rebound, and records metrics.
+
+use super::Engine;
+use crate::boxed;
+use crate::catalog::Attempt;
+use crate::error::Result;
+use crate::maintain;
+use crate::namespace::not_found;
+use crate::query::embed::{QueryVectors, has_texts};
+use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult};
+use crate::query::request::{Query, QueryRequest};
+use crate::read::{self, Estimate, QueryRunner};
+use crate::store::count::RequestCounter;
+use crate::telemetry::Span;
+use crate::types::NamespaceName;
+
+impl Engine {
+    /// Runs all subqueries of a request against one state.
+    ///
+    /// Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`; `QuotaExceeded` from a model. Cancel safe.
+    #[boxed]
+    pub async fn query(
+        &self,
+        name: &NamespaceName,
+        request: &QueryRequest,
+    ) -> Result<QueryResponse> {
+        if has_texts(request) {
+            return self
+                .query_with_models(name, request, None, &mut QueryVectors::default())
+                .await;
+        }
+        let began_us = self.shared.clock.monotonic_us();
+        let runner = QueryRunner {
+            request,
+            report: maintain::on_read,
+        };
+        let attempt = || async {
+            let lookup = self.catalog.find_speculating(name, Some(&runner)).await;
+            let lookup = self
+                .shared
+                .inspect_damage(lookup)?
+                .ok_or_else(|| not_found(name))?;
+            let (namespace, mut opened) = (lookup.namespace, lookup.opened);
+            let response = if request.as_of.is_some() || request.since.is_some() {
+                let run = || runner.run(&namespace, opened.take());
+                self.shared.with_memory_indexes(run).await
+            } else {
+                runner.run(&namespace, opened).await
+            };
+            Attempt::from_outcome(namespace, self.shared.inspect_damage(response))
+        };
+        let response = async {
+            let _permit = Span::child("admission")
+                .scope(self.shared.admission.acquire(name))
+                .await?;
+            // Include the cost of opening the namespace.
+            let counter = RequestCounter::billed();
+            let response = counter.scope(self.catalog.retry(name, attempt)).await;
+            if let Some(namespace) = self.catalog.get(name) {
+                namespace.account.add_query(
+                    response.as_ref().ok().map(count_results),
+                    counter.snapshot(),
+                );
+            }
+            let mut response = response?;
+            record_costs(&mut response.coverage, &counter);
+            Ok(response)
+        }
+        .await;
+        let seconds = self.shared.clock.seconds_since(began_us);
+        self.shared.metrics.query.observe_request(seconds);
+        self.catalog.tally(
+            name,
+            |requests| &mut requests.queries,
+            seconds,
+            response.is_err(),
+        );
+        response
+    }
+
+    /// Predicts the cost of a request without running it. Reads the indexes of its filters in a few segments.
+    ///
+    /// Errors: `NotFound`, `InvalidRequest` as for `query`; `Unavailable`. Cancel safe.
+    pub async fn estimate(&self, name: &NamespaceName, request: &QueryRequest) -> Result<Estimate> {
+        self.estimate_by(name, request, read::Basis::Counts).await
+    }
+
+    /// Like `estimate`, but guesses how many rows match. Makes no store request unless the namespace must be opened.
+    pub async fn estimate_from_statistics(
+        &self,
+        name: &NamespaceName,
+        request: &QueryRequest,
+    ) -> Result<Estimate> {
+        self.estimate_by(name, request, read::Basis::Statistics)
+            .await
+    }
+
+    #[boxed]
+    async fn estimate_by(
+        &self,
+        name: &NamespaceName,
+        request: &QueryRequest,
+        basis: read::Basis,
+    ) -> Result<Estimate> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let estimate = match self.for_estimate(&namespace, request).await {
+                Ok((request, _memory)) => read::estimate(&namespace, &request, basis).await,
+                Err(error) => Err(error),
+            };
+            Attempt::from_outcome(namespace, estimate)
+        };
+        self.catalog.retry(name, attempt).await
+    }
+
+    /// Runs a single query. Errors and cancel safety: as `query`.
+    pub async fn query_one(&self, name: &NamespaceName, query: Query) -> Result<Reply> {
+        self.query(name, &QueryRequest::from(query))
+            .await
+            .map(Reply::from)
+    }
+}
+
+/// The rows and groups of a response.
+fn count_results(response: &QueryResponse) -> u64 {
+    let rows = response.found.iter().map(|result| match result {
+        SubqueryResult::Rows(rows) => rows.len(),
+        SubqueryResult::Groups { groups, .. } => groups.len(),
+        SubqueryResult::Totals(_) | SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => 0,
+    });
+    rows.sum::<usize>() as u64
+}
+
+fn record_costs(coverage: &mut Coverage, counter: &RequestCounter) {
+    let store = counter.snapshot();
+    coverage.round_trips = store.waves;
+    coverage.store_gets = store.requests();
+    coverage.store_bytes = store.read_bytes;
+    coverage.disk_bytes = store.disk_bytes;
+    coverage.memory_bytes = store.memory_bytes;
+}
