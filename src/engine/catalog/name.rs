@@ -199,7 +199,7 @@ pub(crate) async fn put_record(
 ) -> Result<Ownership> {
     let bytes = Bytes::from(record::encode(&entry));
     let key = path::name_record(name, record_number);
-    let create_failpoint = failpoint::reach(FailPoint::N1);
+    let create_failpoint = failpoint::reach(FailPoint::CreateNameRecord);
     if create_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint n1"));
     }

@@ -418,7 +418,7 @@ async fn delete_all(namespace: &Namespace, keys: &[String]) -> Result<()> {
 }
 
 async fn delete_orphan(namespace: &Namespace, key: String) -> Result<()> {
-    let delete_failpoint = failpoint::reach(FailPoint::G1);
+    let delete_failpoint = failpoint::reach(FailPoint::DeleteGarbage);
     if delete_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint g1"));
     }

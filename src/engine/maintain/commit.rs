@@ -147,13 +147,13 @@ pub(crate) async fn append_plain(
 fn failpoint_around(entry: &Entry) -> Option<FailPoint> {
     match entry {
         Entry::Claim { claim, .. } => match claim {
-            ClaimKind::Flush => Some(FailPoint::F1),
-            ClaimKind::Compact => Some(FailPoint::K1),
+            ClaimKind::Flush => Some(FailPoint::ClaimFlush),
+            ClaimKind::Compact => Some(FailPoint::ClaimMerge),
             ClaimKind::Write | ClaimKind::IndexBuild => None,
         },
-        Entry::Flush { .. } => Some(FailPoint::F3),
-        Entry::Compact { .. } | Entry::VectorIndex { .. } => Some(FailPoint::K3),
-        Entry::Truncate { .. } => Some(FailPoint::T1),
+        Entry::Flush { .. } => Some(FailPoint::CommitFlush),
+        Entry::Compact { .. } | Entry::VectorIndex { .. } => Some(FailPoint::CommitMerge),
+        Entry::Truncate { .. } => Some(FailPoint::CommitTruncation),
         _ => None,
     }
 }

@@ -324,7 +324,9 @@ async fn flush_claimed(
     let sealed_segments = seal_tail(namespace, view).await?;
     let mut segments = Vec::new();
     if let Some(sealed_segments) = sealed_segments {
-        segments.push(upload_segment(namespace, claim, 0, sealed_segments, FailPoint::F2).await?);
+        segments.push(
+            upload_segment(namespace, claim, 0, sealed_segments, FailPoint::UploadFlush).await?,
+        );
     }
     let rows: u64 = segments.iter().map(|segment| segment.rows).sum();
     let (mut attempt, mut base_view) = (0, Arc::clone(view));

@@ -276,7 +276,7 @@ pub(crate) async fn delete_blocks_below(
         if let GetOutcome::Found(_) = bucket.get_range(&head, 0..1).await? {
             return Ok(n_deleted);
         }
-        let delete_failpoint = failpoint::reach(FailPoint::T2);
+        let delete_failpoint = failpoint::reach(FailPoint::DeleteLogBlock);
         if delete_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint t2"));
         }

@@ -40,7 +40,7 @@ pub async fn write(
 pub async fn create(bucket: &dyn Bucket, id: NamespaceId, state: &State) -> Result<WriteStatus> {
     let bytes = Bytes::from(codec::encode(state));
     let key = path::manifest(id, state.seq);
-    let create_failpoint = failpoint::reach(FailPoint::C1);
+    let create_failpoint = failpoint::reach(FailPoint::CreateManifest);
     if create_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint c1"));
     }
@@ -63,7 +63,7 @@ pub async fn put_copies(
     state: &State,
 ) -> Result<()> {
     let bytes = Bytes::from(codec::encode(state));
-    let put_failpoint = failpoint::reach(FailPoint::C2);
+    let put_failpoint = failpoint::reach(FailPoint::PutHead);
     if put_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint c2"));
     }

@@ -166,7 +166,7 @@ impl LogGuard<'_> {
         due_work: &mut DueAfterCommit,
     ) -> Result<()> {
         let shared = &self.namespace.shared;
-        let apply_failpoint = failpoint::reach(FailPoint::W5);
+        let apply_failpoint = failpoint::reach(FailPoint::ApplyEntry);
         if apply_failpoint.before().await.is_some() {
             return Err(Error::internal("failpoint w5"));
         }
@@ -212,7 +212,7 @@ impl LogGuard<'_> {
             Error::outcome_unknown("the log was truncated during a commit and cannot be reopened")
                 .with_source(error)
         };
-        let reopen_failpoint = failpoint::reach_forced(FailPoint::W4);
+        let reopen_failpoint = failpoint::reach_forced(FailPoint::ReopenLog);
         if reopen_failpoint.before().await.is_some() {
             return Err(unknown_outcome(Error::unavailable("failpoint w4")));
         }

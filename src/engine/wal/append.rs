@@ -122,7 +122,7 @@ impl Wal {
         body: &mut codec::Body,
         facts: &SlotHeader,
     ) -> Result<CreateOutcome, StoreError> {
-        let seal_failpoint = failpoint::reach(FailPoint::W1);
+        let seal_failpoint = failpoint::reach(FailPoint::SealSlot);
         if seal_failpoint.before().await.is_some() {
             return Err(StoreError::determinate("create", key, "failpoint w1"));
         }
@@ -130,7 +130,7 @@ impl Wal {
         // Sealing has no response that could be lost.
         let _ = seal_failpoint.after().await;
         let lost_response = |_| StoreError::indeterminate("create", key, "failpoint w2");
-        let create_failpoint = failpoint::reach(FailPoint::W2);
+        let create_failpoint = failpoint::reach(FailPoint::CreateSlot);
         if let Some(injected) = create_failpoint.before().await {
             return Ok(CreateOutcome::Unknown(lost_response(injected)));
         }
@@ -143,7 +143,7 @@ impl Wal {
 
     /// The anchor check of an append.
     async fn prove(&self, anchor: Anchor) -> Result<bool> {
-        let anchor_failpoint = failpoint::reach(FailPoint::W3);
+        let anchor_failpoint = failpoint::reach(FailPoint::CheckAnchor);
         if anchor_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint w3"));
         }
@@ -151,7 +151,7 @@ impl Wal {
         if anchor_failpoint.after().await.is_some() {
             return Err(Error::unavailable("failpoint w3"));
         }
-        Ok(is_anchored && !failpoint::forces(FailPoint::W4))
+        Ok(is_anchored && !failpoint::forces(FailPoint::ReopenLog))
     }
 
     async fn read_nonce(

@@ -16,43 +16,43 @@ pub use unarmed::{Arrival, InjectedError, arm, forces, reach, reach_forced};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FailPoint {
     /// Encloses the sealing of a slot's bytes: nothing is sent yet.
-    W1,
+    SealSlot,
     /// Encloses the request that creates a slot.
-    W2,
+    CreateSlot,
     /// Encloses an append's anchor check.
-    W3,
+    CheckAnchor,
     /// Encloses the reopen after a failed anchor check; when armed, also forces that check to fail.
-    W4,
+    ReopenLog,
     /// Encloses applying a committed entry to this node's in-memory state.
-    W5,
+    ApplyEntry,
     /// Encloses the request that creates a manifest.
-    C1,
+    CreateManifest,
     /// Encloses the put of `head`, after the manifest and before the name's hint.
-    C2,
+    PutHead,
     /// Encloses the append of a flush's claim.
-    F1,
+    ClaimFlush,
     /// Encloses the upload of a segment's index, after its documents.
-    F2,
+    UploadFlush,
     /// Encloses the append of a flush's commit.
-    F3,
+    CommitFlush,
     /// Encloses the append of a merge's claim.
-    K1,
+    ClaimMerge,
     /// Encloses the upload of a merge output's index, after its documents.
-    K2,
+    UploadMerge,
     /// Encloses the append of a merge's commit.
-    K3,
+    CommitMerge,
     /// Encloses the deletion of an unreferenced object.
-    G1,
+    DeleteGarbage,
     /// Encloses the append of a truncation.
-    T1,
+    CommitTruncation,
     /// Encloses the deletion of the rest of a block, after its head.
-    T2,
+    DeleteLogBlock,
     /// Encloses the creation of a name's record.
-    N1,
+    CreateNameRecord,
     /// Encloses the link that publishes a local file, between the fsyncs of the file and its directory.
-    L1,
+    LinkLocalFile,
     /// Encloses a fetch of segment file blocks; an injected error flips a bit of the response.
-    M1,
+    FetchBlocks,
 }
 
 #[cfg(debug_assertions)]
@@ -69,49 +69,49 @@ mod armed {
     impl FailPoint {
         /// All failpoints.
         pub const ALL: [Self; 19] = [
-            Self::W1,
-            Self::W2,
-            Self::W3,
-            Self::W4,
-            Self::W5,
-            Self::C1,
-            Self::C2,
-            Self::F1,
-            Self::F2,
-            Self::F3,
-            Self::K1,
-            Self::K2,
-            Self::K3,
-            Self::G1,
-            Self::T1,
-            Self::T2,
-            Self::N1,
-            Self::L1,
-            Self::M1,
+            Self::SealSlot,
+            Self::CreateSlot,
+            Self::CheckAnchor,
+            Self::ReopenLog,
+            Self::ApplyEntry,
+            Self::CreateManifest,
+            Self::PutHead,
+            Self::ClaimFlush,
+            Self::UploadFlush,
+            Self::CommitFlush,
+            Self::ClaimMerge,
+            Self::UploadMerge,
+            Self::CommitMerge,
+            Self::DeleteGarbage,
+            Self::CommitTruncation,
+            Self::DeleteLogBlock,
+            Self::CreateNameRecord,
+            Self::LinkLocalFile,
+            Self::FetchBlocks,
         ];
 
         /// The name used in the variable and in messages.
         pub fn name(self) -> &'static str {
             match self {
-                Self::W1 => "w1",
-                Self::W2 => "w2",
-                Self::W3 => "w3",
-                Self::W4 => "w4",
-                Self::W5 => "w5",
-                Self::C1 => "c1",
-                Self::C2 => "c2",
-                Self::F1 => "f1",
-                Self::F2 => "f2",
-                Self::F3 => "f3",
-                Self::K1 => "k1",
-                Self::K2 => "k2",
-                Self::K3 => "k3",
-                Self::G1 => "g1",
-                Self::T1 => "t1",
-                Self::T2 => "t2",
-                Self::N1 => "n1",
-                Self::L1 => "l1",
-                Self::M1 => "m1",
+                Self::SealSlot => "w1",
+                Self::CreateSlot => "w2",
+                Self::CheckAnchor => "w3",
+                Self::ReopenLog => "w4",
+                Self::ApplyEntry => "w5",
+                Self::CreateManifest => "c1",
+                Self::PutHead => "c2",
+                Self::ClaimFlush => "f1",
+                Self::UploadFlush => "f2",
+                Self::CommitFlush => "f3",
+                Self::ClaimMerge => "k1",
+                Self::UploadMerge => "k2",
+                Self::CommitMerge => "k3",
+                Self::DeleteGarbage => "g1",
+                Self::CommitTruncation => "t1",
+                Self::DeleteLogBlock => "t2",
+                Self::CreateNameRecord => "n1",
+                Self::LinkLocalFile => "l1",
+                Self::FetchBlocks => "m1",
             }
         }
     }
@@ -387,10 +387,10 @@ mod armed {
 
         #[tokio::test]
         async fn unarmed_failpoint_does_nothing() {
-            let arrival = reach(FailPoint::W1);
+            let arrival = reach(FailPoint::SealSlot);
             assert_eq!(arrival.before().await, None);
             assert_eq!(arrival.after_blocking(), None);
-            assert!(!forces(FailPoint::W4));
+            assert!(!forces(FailPoint::ReopenLog));
         }
     }
 }

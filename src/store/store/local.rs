@@ -285,7 +285,7 @@ impl Disk {
         };
         let (path, folder) = self.locate(key);
         let temp = self.write_temp(&folder, bytes).map_err(definite_error)?;
-        let link_failpoint = failpoint::reach(FailPoint::L1);
+        let link_failpoint = failpoint::reach(FailPoint::LinkLocalFile);
         let link_result = match link_failpoint.before_blocking() {
             Some(_) => Err(io::Error::other("failpoint l1")),
             None => fs::hard_link(&temp, &path),
@@ -336,7 +336,7 @@ impl Disk {
         let to_error = |error: io::Error| to_store_error(operation, key, &error);
         let (path, folder) = self.locate(key);
         if self.unsynced_dirs.lock().contains(&folder) {
-            let retry_failpoint = failpoint::reach(FailPoint::L1);
+            let retry_failpoint = failpoint::reach(FailPoint::LinkLocalFile);
             self.sync_entries(&folder, retry_failpoint)
                 .map_err(to_error)?;
         }

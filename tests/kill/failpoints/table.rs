@@ -267,16 +267,16 @@ pub(super) const CASES: &[Case] = &[
 /// Combinations that do not apply, with the reason.
 const MEANINGLESS: &[(FailPoint, Action, &str)] = &[
     (
-        FailPoint::W1,
+        FailPoint::SealSlot,
         Action::ErrorAfter,
         "sealing bytes gives no answer that could be lost",
     ),
-    (FailPoint::M1, Action::DieBefore, NO_WRITE),
-    (FailPoint::M1, Action::DieAfter, NO_WRITE),
-    (FailPoint::M1, Action::ErrorBefore, NO_WRITE),
-    (FailPoint::M1, Action::ErrorAfter, NO_WRITE),
-    (FailPoint::M1, Action::HangBefore, NO_WRITE),
-    (FailPoint::M1, Action::HangAfter, NO_WRITE),
+    (FailPoint::FetchBlocks, Action::DieBefore, NO_WRITE),
+    (FailPoint::FetchBlocks, Action::DieAfter, NO_WRITE),
+    (FailPoint::FetchBlocks, Action::ErrorBefore, NO_WRITE),
+    (FailPoint::FetchBlocks, Action::ErrorAfter, NO_WRITE),
+    (FailPoint::FetchBlocks, Action::HangBefore, NO_WRITE),
+    (FailPoint::FetchBlocks, Action::HangAfter, NO_WRITE),
 ];
 
 /// The reason for having no writer cases; `flip.rs` covers this failpoint's errors.

@@ -75,7 +75,7 @@ pub(super) async fn run_claimed_compaction(
             claim,
             output_number,
             sealed_segment,
-            FailPoint::K2,
+            FailPoint::UploadMerge,
         )
         .await?;
         segment.vector_indexes = moved_rows.store(&output_plan).await?;

@@ -63,7 +63,7 @@ impl<'a> IndexFiles<'a> {
         self.n_files += 1;
         let describe = move || (object_ref(key, &bytes), bytes);
         let (file, bytes) = namespace.shared.compute.run_background(describe).await?;
-        let upload_failpoint = failpoint::reach(FailPoint::K2);
+        let upload_failpoint = failpoint::reach(FailPoint::UploadMerge);
         if upload_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint of an upload"));
         }

@@ -133,7 +133,8 @@ async fn upload_and_commit(
     let sealed_segment = namespace.shared.compute.run_background(seal).await??;
     let index_file = sealed_segment.index.clone();
     let segment =
-        maintain::upload_segment(namespace, claim, 0, sealed_segment, FailPoint::F2).await?;
+        maintain::upload_segment(namespace, claim, 0, sealed_segment, FailPoint::UploadFlush)
+            .await?;
     let reader = namespace.shared.reader(&Arc::new(segment.clone()));
     let entry = Entry::Flush {
         claim,

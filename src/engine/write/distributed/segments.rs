@@ -123,7 +123,7 @@ impl SegmentWriter {
                 claim,
                 number,
                 sealed_segment.clone(),
-                FailPoint::F2,
+                FailPoint::UploadFlush,
             );
             n_tried += 1;
             match upload.await {

@@ -194,7 +194,7 @@ async fn get(
 
 /// Reads a range from the store.
 async fn body(inner: &Inner, file: &CachedFile, range: Range<u64>) -> Result<Bytes> {
-    let fetch_failpoint = failpoint::reach(FailPoint::M1);
+    let fetch_failpoint = failpoint::reach(FailPoint::FetchBlocks);
     let mut should_corrupt = fetch_failpoint.before().await.is_some();
     let outcome = inner.bucket.get_range(&file.path, range).await?;
     let mut body = outcome
