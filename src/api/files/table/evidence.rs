@@ -31,8 +31,8 @@ pub(super) struct Evidence {
     /// Whether some comma is surely a decimal sign, and whether some has a single digit after it, as in the list `2,3`.
     has_sure_comma: bool,
     has_doubtful_comma: bool,
-    /// For each pair of literals, whether `false` and `true` occur, and whether other values do.
-    booleans: [[bool; 3]; cell::BOOLEAN_PAIRS],
+    /// For each pair of literals.
+    booleans: [BooleanEvidence; cell::BOOLEAN_PAIRS],
     /// By [`DateOrder::ALL`].
     lacks_date_order: [bool; 3],
     has_non_list: bool,
@@ -66,6 +66,14 @@ pub(super) struct Numbers {
     pub(super) large_integer: Option<String>,
     /// The first fraction with more digits than a float holds.
     pub(super) long_fraction: Option<String>,
+}
+
+/// The values of a column, as one pair of boolean literals reads them.
+#[derive(Debug, Clone, Copy, Default)]
+struct BooleanEvidence {
+    has_false: bool,
+    has_true: bool,
+    has_other: bool,
 }
 
 impl Numbers {
@@ -118,8 +126,12 @@ impl Evidence {
         self.n_values += 1;
         self.add_number(text, line);
         for (pair, seen) in self.booleans.iter_mut().enumerate() {
-            if !seen[2] {
-                seen[cell::boolean(text, pair).map_or(2, usize::from)] = true;
+            if !seen.has_other {
+                match cell::boolean(text, pair) {
+                    Some(false) => seen.has_false = true,
+                    Some(true) => seen.has_true = true,
+                    None => seen.has_other = true,
+                }
             }
         }
         for (order, is_lacking) in DateOrder::ALL.into_iter().zip(&mut self.lacks_date_order) {
@@ -224,9 +236,8 @@ impl Evidence {
     /// Except for `true` and `false`, both literals must occur: `NO` alone could be a country code.
     pub(super) fn has_booleans(&self) -> bool {
         let mut pairs = self.booleans.iter().enumerate();
-        pairs.any(|(pair, [has_false, has_true, has_other])| {
-            !has_other && (pair == 0 || (*has_false && *has_true))
-        })
+        pairs
+            .any(|(pair, seen)| !seen.has_other && (pair == 0 || (seen.has_false && seen.has_true)))
     }
 
     /// The orders in which every value is a date.
