@@ -1,5 +1,7 @@
 //! The digests by which the log recognises a repeated write. They are the same in every process and on every machine.
 
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug, Formatter};
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
@@ -8,7 +10,7 @@ use super::validate::check_range;
 use crate::engine::IdempotencyKey;
 use crate::error::Result;
 use crate::types::digest::shorten;
-use crate::types::document::{RawValue, WriteBatch};
+use crate::types::document::{AttributeSpec, RawValue, SchemaSpec, WriteBatch};
 use crate::types::limits::IDEMPOTENCY_KEY_BYTES;
 
 /// Hashes a key, as the server does, and the write that it came with. Errors: `InvalidRequest` for the key's length.
@@ -24,6 +26,68 @@ pub(super) fn digests(key: &str, batch: &WriteBatch) -> Result<IdempotencyKey> {
         key: shorten(Sha256::digest(key.as_bytes()).into()),
         body: shorten(hasher.0.finalize().into()),
     })
+}
+
+/// The text of a schema change in a digest. Stores hold such digests, so it names each field itself.
+struct SchemaText<'a>(&'a SchemaSpec);
+
+impl Debug for SchemaText<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let SchemaSpec {
+            id_kind,
+            attributes,
+            drops,
+        } = self.0;
+        let attributes: BTreeMap<_, _> = attributes
+            .iter()
+            .map(|(name, spec)| (name, AttributeText(spec)))
+            .collect();
+        f.debug_struct("SchemaSpec")
+            .field("id_kind", id_kind)
+            .field("attributes", &attributes)
+            .field("drops", drops)
+            .finish()
+    }
+}
+
+struct AttributeText<'a>(&'a AttributeSpec);
+
+impl Debug for AttributeText<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let AttributeSpec {
+            kind,
+            filterable,
+            regex,
+            glob,
+            fuzzy,
+            full_text,
+            metric,
+            sparse_knn,
+            embed,
+            multi_vector,
+            tenant,
+        } = self.0;
+        let mut text = f.debug_struct("AttributeSpec");
+        text.field("kind", kind)
+            .field("filterable", filterable)
+            .field("regex", regex)
+            .field("glob", glob)
+            .field("fuzzy", fuzzy)
+            .field("full_text", full_text)
+            .field("metric", metric)
+            .field("sparse_knn", sparse_knn);
+        // These came later, and are written only up to the last one that is set. A new option goes at their end.
+        let later_options: [(&str, &dyn Debug, bool); 3] = [
+            ("embed", embed, embed.is_some()),
+            ("multi_vector", multi_vector, multi_vector.is_some()),
+            ("tenant", tenant, tenant.is_some()),
+        ];
+        let last_set = later_options.iter().rposition(|(.., is_set)| *is_set);
+        for (name, value, _) in &later_options[..last_set.map_or(0, |last| last + 1)] {
+            text.field(name, value);
+        }
+        text.finish()
+    }
 }
 
 /// Hashes values with their types and lengths, so that different writes have different input.
@@ -53,18 +117,13 @@ impl ContentHasher {
         );
         let options = (
             [batch.has_upserts, batch.has_patches, batch.has_deletes],
-            &batch.schema,
+            batch.schema.as_ref().map(SchemaText),
             batch.distance_metric,
             batch.ttl_seconds,
             batch.create_namespace,
             batch.return_affected_ids,
         );
-        // Stores hold digests from before attributes had these options.
-        let options = format!("{options:?}")
-            .replace(", tenant: None }", " }")
-            .replace(", multi_vector: None }", " }")
-            .replace(", embed: None }", " }");
-        self.add_text(&format!("{selection:?}{options}"));
+        self.add_text(&format!("{selection:?}{options:?}"));
     }
 
     /// Sorts by name: a document that is built from a hash map has another order in each process.
