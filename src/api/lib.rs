@@ -56,6 +56,6 @@ use elacsym_macros::ThreadSafe;
 
 pub use elacsym_engine::types::quota::Quotas;
 pub use service::{
-    Action, Body, Caller, Feed, Namespaces, NodeHealth, Operator, Owner, Payload, PeerCaller,
-    Reservation, Service, ServiceParts, Tenant,
+    Action, Body, Caller, EmbeddedService, Feed, Namespaces, NodeHealth, Operator, Owner, Payload,
+    PeerCaller, Reservation, Service, ServiceParts, Tenant,
 };

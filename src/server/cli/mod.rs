@@ -11,7 +11,6 @@ mod arguments;
 mod client;
 mod demo;
 mod doctor;
-mod embedded;
 mod export;
 mod fsck;
 mod gc;
@@ -19,6 +18,7 @@ mod health;
 mod history;
 mod import;
 mod inspect;
+#[cfg(feature = "mcp")]
 mod mcp;
 mod namespaces;
 #[cfg(test)]
@@ -37,7 +37,8 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use crate::config::{self, Settings};
 use crate::error::{Code, Error, Result};
 
-pub use self::embedded::EmbeddedService;
+#[doc(hidden)]
+pub use elacsym_api::EmbeddedService;
 
 /// A search engine whose only shared state is an object store.
 #[derive(Debug, Parser)]
@@ -165,6 +166,14 @@ impl SettingsArgs {
     }
 }
 
+/// The refusal of something that this build has left out.
+#[cfg(not(all(feature = "grpc", feature = "mcp")))]
+fn missing_feature_error(subject: &str, feature: &str) -> Error {
+    Error::invalid(format!(
+        "{subject} is not in this build: build Elacsym with the Cargo feature `{feature}`"
+    ))
+}
+
 /// Runs the CLI. Exit codes: 0 success, 1 failure, 2 invalid usage or settings.
 pub fn run() -> ExitCode {
     ExitCode::from(run_with(std::env::args_os().collect()))
@@ -181,7 +190,10 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
         Command::Serve(args) => args
             .load()
             .and_then(|settings| serve::serve(settings, args.demo())),
+        #[cfg(feature = "mcp")]
         Command::Mcp(target) => mcp::mcp(target),
+        #[cfg(not(feature = "mcp"))]
+        Command::Mcp(_) => Err(missing_feature_error("MCP", "mcp")),
         Command::Import(args) => import::import(args),
         Command::Export(args) => export::export(args),
         Command::Query(args) => namespaces::query(args),

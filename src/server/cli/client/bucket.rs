@@ -21,16 +21,14 @@ use elacsym_api::wire::query::reply::encode_query;
 use elacsym_api::wire::status::{ErrorReply, Status};
 use elacsym_api::wire::write::body::{WriteBody, parse_write};
 use elacsym_api::wire::write::reply::copy_reply;
-use elacsym_api::{Action, Caller, Service, ServiceParts, Tenant};
+use elacsym_api::{Action, Caller, EmbeddedService, Service, Tenant};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::call::{Call, ImportCall, NamespaceCall, OperatorCall};
 use super::refusal::refusal;
 use super::retry::while_rate_limited;
-use crate::cli::embedded;
 use crate::config::Settings;
-use crate::db::{Node, Parts};
 use crate::engine::Operation;
 use crate::error::{Error, Result};
 use crate::http::status_code;
@@ -39,29 +37,21 @@ use crate::runtime::clock::within_ms;
 use crate::types::NamespaceName;
 
 /// The client of a bucket.
-pub(in crate::cli) struct BucketClient {
-    service: Service,
-    node: Node,
-}
+pub(in crate::cli) struct BucketClient(EmbeddedService);
 
 impl BucketClient {
     /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable.
-    pub(super) async fn open(mut settings: Settings) -> Result<Self> {
-        embedded::adapt_settings(&mut settings);
-        let node_parts = Parts::open(&settings).await?;
-        let node = Node::without_disk_cache(&settings, &node_parts)?;
-        node.engine().fleet().join_queues();
-        let service = Service::new(ServiceParts::open(&node, &settings).await?);
-        Ok(Self { service, node })
+    pub(super) async fn open(settings: Settings) -> Result<Self> {
+        EmbeddedService::open_briefly(settings).await.map(Self)
     }
 
     pub(in crate::cli) async fn caller(&self) -> Result<Caller> {
-        self.service.authenticate(None).await
+        self.0.service().authenticate(None).await
     }
 
     /// Shuts down the engine.
     pub(super) async fn close(self) {
-        self.node.finish().await;
+        self.0.close().await;
     }
 
     pub(super) async fn call(&self, call: Call<'_>) -> Result<Value> {
@@ -79,7 +69,7 @@ impl BucketClient {
         {
             return self.run(call).await;
         }
-        let limit_ms = self.service.settings().request_timeout_ms;
+        let limit_ms = self.0.service().settings().request_timeout_ms;
         within_ms(limit_ms, self.run(call))
             .await
             .unwrap_or_else(|| Err(Service::timeout_error(limit_ms, !call.is_read_only())))

@@ -1,7 +1,8 @@
 //! The service inside another program, such as a command or a Python process, whose user has direct access to the bucket.
 
-use elacsym_api::{Service, ServiceParts};
+use std::sync::Arc;
 
+use super::node::{Service, ServiceParts};
 use crate::config::{self, AuthSettings, JwtSettings, Settings};
 use crate::db::{Node, Parts};
 use crate::engine::ModelLoading;
@@ -27,15 +28,25 @@ impl EmbeddedService {
         node.engine().fleet().join_queues();
         let service_parts = ServiceParts::open(&node, &settings).await?;
         node.start_background_with(&settings, ModelLoading::OnFirstUse);
-        let (tasks, tenancy) = (
-            Tasks::default(),
-            std::sync::Arc::clone(&service_parts.tenancy),
-        );
+        let tasks = Tasks::default();
+        let tenancy = Arc::clone(&service_parts.tenancy);
         tasks.spawn(async move { tenancy.follow_access_log().await });
         Ok(Self {
             service: Service::new(service_parts),
             node,
             _tasks: tasks,
+        })
+    }
+
+    /// Like [`Self::open`], for a short command: without background work, and without the disk cache, which a server may hold.
+    pub async fn open_briefly(mut settings: Settings) -> Result<Self> {
+        adapt_settings(&mut settings);
+        let node = Node::without_disk_cache(&settings, &Parts::open(&settings).await?)?;
+        node.engine().fleet().join_queues();
+        Ok(Self {
+            service: Service::new(ServiceParts::open(&node, &settings).await?),
+            node,
+            _tasks: Tasks::default(),
         })
     }
 
@@ -50,7 +61,7 @@ impl EmbeddedService {
     }
 }
 
-pub(super) fn adapt_settings(settings: &mut Settings) {
+fn adapt_settings(settings: &mut Settings) {
     // The program has only its user's own access to other buckets.
     settings.remote.allowed_urls.push("*".to_owned());
     // Direct access to the bucket needs no API key, and is not metered.
