@@ -15,12 +15,12 @@ use crate::config::{ConsoleMode, GrpcListen, ServerSettings, Settings};
 use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
 use crate::http::{self, Listener, Tls, peers};
-use crate::observability::{log, otlp};
+use crate::observability::log;
 use crate::runtime::clock::within_ms;
 use crate::runtime::shutdown::listen_for_signals;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::{EventLoops, Shutdown, failpoint};
-use crate::{grpc, store};
+use crate::store;
 
 /// Serves until SIGTERM or SIGINT.
 pub(super) fn serve(settings: Settings, demo: Option<Demo>) -> Result<()> {
@@ -34,13 +34,25 @@ pub(super) fn serve(settings: Settings, demo: Option<Demo>) -> Result<()> {
 }
 
 async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
-    let (tls, grpc_tls) = (
-        Tls::load(&settings.tls).await?,
-        Tls::load(&settings.tls).await?,
-    );
+    let tls = Tls::load(&settings.tls).await?;
+    #[cfg(feature = "grpc")]
+    let grpc_tls = Tls::load(&settings.tls).await?;
     let node_parts = Parts::open(&settings).await?;
     store::cloud::provide_tls();
-    let _traces = otlp::Export::start(&settings.environment, &node_parts.metrics.trace);
+    #[cfg(feature = "grpc")]
+    let _traces =
+        crate::observability::otlp::Export::start(&settings.environment, &node_parts.metrics.trace);
+    #[cfg(not(feature = "grpc"))]
+    if [
+        "OTEL_EXPORTER_OTLP_ENDPOINT",
+        "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+    ]
+    .iter()
+    .any(|name| settings.environment.get(name).is_some())
+    {
+        let error = super::missing_feature_error("OTLP", "grpc");
+        tracing::warn!(error = error.message(), "serving without traces");
+    }
     let mut node = Node::open(&settings, &node_parts).await?;
     let app = ServiceParts::open(&node, &settings).await?;
     let tenancy = Arc::clone(&app.tenancy);
@@ -91,7 +103,8 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     );
     let ports = [
         (http_socket, tls, http_router),
-        (grpc_socket, grpc_tls, grpc::router(service)),
+        #[cfg(feature = "grpc")]
+        (grpc_socket, grpc_tls, crate::grpc::router(service)),
     ];
     let server = join_all(ports.into_iter().filter_map(|(socket, tls, router)| {
         let listener = Listener::new(socket?.0, &settings.server, tls);
@@ -159,6 +172,15 @@ type Socket = (TcpListener, SocketAddr);
 /// Opens the sockets for HTTP and for gRPC, as far as the settings ask for them.
 async fn bind_sockets(settings: &ServerSettings) -> Result<(Option<Socket>, Option<Socket>)> {
     let http_socket = bind(settings.http.then_some(settings.listen)).await?;
+    #[cfg(not(feature = "grpc"))]
+    if settings.grpc_address().is_some() {
+        let is_wanted = settings.grpc != GrpcListen::Auto || !settings.http;
+        return if is_wanted {
+            Err(super::missing_feature_error("gRPC", "grpc"))
+        } else {
+            Ok((http_socket, None))
+        };
+    }
     let grpc_socket = match bind(settings.grpc_address()).await {
         // Many programs use this port, and nobody has asked for it.
         Err(error) if settings.grpc == GrpcListen::Auto && settings.http => {

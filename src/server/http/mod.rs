@@ -21,6 +21,7 @@ mod iceberg;
 mod keys;
 pub mod local;
 mod maintenance;
+#[cfg(feature = "mcp")]
 mod mcp;
 mod observe;
 mod openapi;
@@ -56,13 +57,30 @@ pub use serve::{Listener, serve};
 pub use tls::Tls;
 
 // The parts that gRPC and the command line share.
-pub(crate) use authorize::{bearer, check_headers};
-pub(crate) use body::byte_stream;
-pub(crate) use error::Problem;
 pub use error::status_code;
-pub(crate) use extract::{LogLabel, StartTime, idempotency_text};
-pub(crate) use observe::{NO_ROUTE, Observation, RouteKind, report_stream_error};
-pub(crate) use permission::Permission;
+
+// gRPC shares these steps of a request.
+#[cfg(feature = "grpc")]
+pub(crate) use self::{
+    authorize::{bearer, check_headers},
+    body::byte_stream,
+    error::Problem,
+    extract::{LogLabel, StartTime, idempotency_text},
+    observe::{NO_ROUTE, Observation, RouteKind, report_stream_error},
+    permission::Permission,
+};
+
+/// Stands in for the transport in a build without it.
+#[cfg(not(feature = "mcp"))]
+mod mcp {
+    use super::error::Reply;
+    use crate::error::{Code, Error, ErrorKind};
+
+    pub(super) async fn serve() -> Reply {
+        let message = "MCP is not in this build: build Elacsym with the Cargo feature `mcp`";
+        Err(Error::new(ErrorKind::NotFound, Code::NoSuchRoute, message).into())
+    }
+}
 
 /// Minimum response size for compression; smaller ones already fit in a packet.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;

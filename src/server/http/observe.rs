@@ -87,6 +87,7 @@ impl<'a> Observation<'a> {
         }
     }
 
+    #[cfg(feature = "grpc")]
     pub(crate) fn span(&self) -> &Span {
         &self.span
     }

@@ -3,6 +3,8 @@
 //! Owns: the log subscriber and the OTLP exporter. Must not know: what is logged or traced. Read `log.rs` first.
 
 pub mod log;
+#[cfg(feature = "grpc")]
 pub mod otlp;
+#[cfg(feature = "grpc")]
 mod staging;
 mod targets;

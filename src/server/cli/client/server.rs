@@ -71,6 +71,7 @@ impl ServerClient {
     }
 
     /// Sends a message of MCP, in the last revision that needs no headers for its contents.
+    #[cfg(feature = "mcp")]
     pub(in crate::cli) async fn send_mcp(&self, message: &Value) -> Result<Value> {
         let request = self
             .request(Method::POST, crate::mcp::PATH)
