@@ -43,7 +43,8 @@ pub(crate) fn nearest(vector: &[f32], count: usize) -> Query {
             vector: RawValue::Numbers {
                 values: vector.iter().copied().map(f64::from).collect(),
                 integers: false,
-            },
+            }
+            .into(),
             exact: false,
         },
         limit: count,

@@ -41,6 +41,7 @@ pub use elacsym_store::{config, models, runtime, store, telemetry};
 
 #[doc(inline)]
 pub use self::{
+    db::request::{QueryRequest, SearchBox},
     db::{
         Aggregation, Attribute, Backups, Document, Elacsym, Feed, Filter, Group, Groups, Hit,
         Literal, Namespace, Operation, Options, Page, Query, Write, aggregate, asc, at_snapshot,
@@ -56,8 +57,8 @@ pub use self::{
     query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison},
     query::facets::{FacetCounts, FacetValues},
     query::reply::{Change, Coverage, QueryResponse, Total},
-    query::request::{AsOf, Consistency, OrderKey, Point, QueryRequest},
-    query::search::{Interpretation, SearchBox, SearchField, synonyms::SynonymRule},
+    query::request::{AsOf, Consistency, OrderKey, Point},
+    query::search::{Interpretation, SearchField, synonyms::SynonymRule},
     types::document::WriteOutcome,
     types::embedding::{Backfill, Embedding, EmbeddingUpdate, EmbeddingUsage},
     types::multi_vector::MultiVector,
@@ -76,15 +77,13 @@ pub use self::{
 pub mod request {
     #[doc(inline)]
     pub use crate::{
-        query::embed::Embed,
+        db::request::{Compute, Embed, Query, RankBy, Recall, SearchQuery, Subquery},
         query::facets::Facet,
         query::plan::Plan,
         query::request::{
-            Aggregate, Compute, Curve, Fold, Fuse, FuseBy, GroupBy, Include, LimitPer, Paging,
-            Query, RankBy, Recall, ScoreExpr, Subquery,
+            Aggregate, Curve, Fold, Fuse, FuseBy, GroupBy, Include, LimitPer, Paging, ScoreExpr,
         },
         query::rerank::Rerank,
-        query::search::SearchQuery,
         text::{FragmentBy, HighlightOptions, OffsetUnit},
         types::document::RawValue,
         types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp},

@@ -452,7 +452,7 @@ impl Simulation {
     async fn check(&self, node: &Node, seq: Option<WalSeq>) -> Verdict {
         let rank_by = RankBy::Vector {
             attribute: "vector".to_owned(),
-            vector: vector_of(0),
+            vector: vector_of(0).into(),
             exact: false,
         };
         let namespace = None;

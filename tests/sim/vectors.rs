@@ -396,7 +396,7 @@ impl Simulation {
         let min_version = self.world.choose(|random| random.pick(&[0, 0, 400, 950]));
         let rank_by = RankBy::Vector {
             attribute: "vector".to_owned(),
-            vector: raw_vector(target, self.dims),
+            vector: raw_vector(target, self.dims).into(),
             exact: false,
         };
         let has_tenant = self.dims == PADDED_DIMS && self.below(4) > 0;

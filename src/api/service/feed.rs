@@ -194,7 +194,7 @@ impl Follower {
     }
 
     fn set_paging(&mut self, paging: Paging) {
-        if let [Subquery::Rows(query)] = self.request.asks.as_mut_slice() {
+        if let [Subquery::Rows(query)] = self.request.subqueries.as_mut_slice() {
             query.paging = paging;
         }
     }

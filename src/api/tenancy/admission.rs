@@ -97,14 +97,14 @@ pub fn check_results(quotas: &Quotas, request: &QueryRequest) -> Result<()> {
         return Ok(());
     };
     let limits = request
-        .asks
+        .subqueries
         .iter()
         .map(|subquery| max_results(subquery.base()));
     let fused_limit = request.fuse.as_ref().map(|fuse| {
         fuse.limit
             .min(limits.clone().fold(0, usize::saturating_add))
     });
-    let subquery_limits = request.asks.iter().map(max_results);
+    let subquery_limits = request.subqueries.iter().map(max_results);
     check_result_count(max, subquery_limits.chain(fused_limit).max().unwrap_or(0))
 }
 

@@ -212,7 +212,7 @@ fn bind_rank(
                 let by = OrderBy::Score(BoundScore::late_interaction(ranking));
                 return Ok(BoundRank::Order(Arc::new(BoundOrder::new(by, None))));
             }
-            let (attribute, vector) = bind_vector(schema, attribute, vector)?;
+            let (attribute, vector) = bind_vector(schema, attribute, vector.values()?)?;
             return Ok(BoundRank::Vector {
                 attribute,
                 metric: bind_metric(query.distance_metric, schema)?,

@@ -79,7 +79,7 @@ pub(super) fn bind(
                 rank_by,
             } => bind_highlight(query, (attribute, *form, rank_by.as_ref()), schema, texts)?,
             Compute::VectorDist { attribute, vector } => {
-                let (attribute, vector) = bind_vector(schema, attribute, vector)?;
+                let (attribute, vector) = bind_vector(schema, attribute, vector.values()?)?;
                 let metric = bind_metric(None, schema)?;
                 BoundCompute::VectorDist {
                     attribute,

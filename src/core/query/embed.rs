@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::request::{Compute, QueryRequest, RankBy, Subquery};
+use super::request::{Compute, Embed, QueryRequest, RankBy, Subquery, VectorInput};
 use super::search::semantic;
 use crate::error::{Error, Result};
 use crate::types::NamespaceSchema;
@@ -10,13 +10,6 @@ use crate::types::document::RawValue;
 use crate::types::embedding::{Embedding, is_blank};
 
 const OPERATOR: &str = "Embed";
-
-/// A text in place of a query vector.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Embed {
-    text: Arc<str>,
-    model: Option<Arc<str>>,
-}
 
 /// The model that embeds a query's text.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,58 +79,9 @@ impl QueryVectors {
 }
 
 impl Embed {
-    /// Stands for the embedding of `text` by the model in the schema. The query may then name the text attribute or its vector.
-    pub fn new(text: &str) -> Self {
-        Self {
-            text: text.into(),
-            model: None,
-        }
-    }
-
-    /// Uses another model of the settings. The vector attribute then needs no embedding in the schema.
-    #[must_use]
-    pub fn with_model(self, model: &str) -> Self {
-        Self {
-            model: Some(model.into()),
-            ..self
-        }
-    }
-
-    /// Converts to the `vector` of a ranking or a distance.
-    pub fn into_vector(self) -> RawValue {
-        let items = [OPERATOR.into(), self.text].into_iter().chain(self.model);
-        RawValue::Array(items.map(RawValue::String).collect())
-    }
-
-    fn from_vector(vector: &RawValue) -> Option<Self> {
-        let RawValue::Array(items) = vector else {
-            return None;
-        };
-        let (operator, text, model) = match items.as_slice() {
-            [RawValue::String(operator), RawValue::String(text)] => (operator, text, None),
-            [
-                RawValue::String(operator),
-                RawValue::String(text),
-                RawValue::String(model),
-            ] => (operator, text, Some(Arc::clone(model))),
-            _ => return None,
-        };
-        (**operator == *OPERATOR).then(|| Self {
-            text: Arc::clone(text),
-            model,
-        })
-    }
-
-    /// Binds the query vector of an attribute; `None` if it is no text. Errors: `InvalidRequest`.
-    #[doc(hidden)]
-    pub fn bind(
-        schema: &NamespaceSchema,
-        name: &str,
-        vector: &RawValue,
-    ) -> Result<Option<BoundEmbed>> {
-        let Some(Self { text, model }) = Self::from_vector(vector) else {
-            return Ok(None);
-        };
+    /// Binds the text as the query vector of an attribute. Errors: `InvalidRequest`.
+    pub fn bind(&self, schema: &NamespaceSchema, name: &str) -> Result<BoundEmbed> {
+        let Self { text, model } = self.clone();
         let invalid = |problem: &str| {
             Error::invalid(format!("`{OPERATOR}` for attribute `{name}`: {problem}"))
         };
@@ -172,19 +116,19 @@ impl Embed {
                 ));
             }
         };
-        Ok(Some(BoundEmbed {
+        Ok(BoundEmbed {
             text,
             model,
             attribute: target.to_owned(),
             dims,
-        }))
+        })
     }
 }
 
 /// Whether any query vector of a request is a text, or a search box asks for one.
 pub fn has_texts(request: &QueryRequest) -> bool {
-    let is_text = |vector: &RawValue| Embed::from_vector(vector).is_some();
-    request.asks.iter().any(|subquery| match subquery.base() {
+    let is_text = |vector: &VectorInput| vector.text().is_some();
+    request.subqueries.iter().any(|subquery| match subquery.base() {
         _ if semantic::is_requested(subquery) => true,
         Subquery::Rows(query) => {
             let mut computations = query.compute.iter();
@@ -197,7 +141,7 @@ pub fn has_texts(request: &QueryRequest) -> bool {
 }
 
 /// All query vectors of a subquery, each with its attribute.
-pub fn vectors_mut(subquery: &mut Subquery) -> Vec<(&mut String, &mut RawValue)> {
+pub fn vectors_mut(subquery: &mut Subquery) -> Vec<(&mut String, &mut VectorInput)> {
     match subquery {
         Subquery::Rows(query) => {
             let ranking = match &mut query.rank_by {

@@ -46,6 +46,7 @@ impl LateInteraction {
         else {
             return Ok(None);
         };
+        let vector = vector.values()?;
         let Some((attribute, shape)) = schema
             .get(name)
             .and_then(|attribute| Some((attribute.id, attribute.multi_vector?)))
@@ -88,7 +89,8 @@ impl LateInteraction {
     pub fn first_pass(&self, query: &Query) -> Option<Query> {
         let rank_by = RankBy::Vector {
             attribute: self.encoding.clone()?,
-            vector: raw::of_vector(&Encoder::new(self.dims, self.metric).query(&self.numbers)),
+            vector: raw::of_vector(&Encoder::new(self.dims, self.metric).query(&self.numbers))
+                .into(),
             exact: false,
         };
         let n_candidates = CANDIDATES_MIN + CANDIDATES_PER_ROW * (query.offset + query.limit);

@@ -333,6 +333,11 @@ pub struct QueryResponse {
 }
 
 impl QueryResponse {
+    /// A result per subquery, in order.
+    pub fn results(&self) -> &[SubqueryResult] {
+        &self.found
+    }
+
     /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let results = self.found.iter().map(SubqueryResult::memory_bytes);

@@ -2,6 +2,7 @@
 
 mod fingerprint;
 mod score;
+mod vector;
 
 use std::sync::Arc;
 
@@ -15,7 +16,9 @@ use crate::types::filter::Filter;
 use crate::types::policy::RowPolicy;
 use crate::types::{DistanceMetric, NamespaceId, Timestamp, WalSeq};
 
+pub use fingerprint::Fingerprint;
 pub use score::{Curve, ScoreExpr};
+pub use vector::{Embed, VectorInput};
 
 /// The ranking of a query.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -25,8 +28,8 @@ pub enum RankBy {
     Vector {
         /// The vector attribute's name.
         attribute: String,
-        /// The query: `Numbers`, `String` holding base64 of little-endian f32, or a text to embed, from `Embed::into_vector`.
-        vector: RawValue,
+        /// The query.
+        vector: VectorInput,
         /// Whether `kNN` was requested, which requires a filter.
         exact: bool,
     },
@@ -46,8 +49,8 @@ pub enum Compute {
     VectorDist {
         /// The vector attribute's name.
         attribute: String,
-        /// The vector, as in `RankBy::Vector`.
-        vector: RawValue,
+        /// The vector.
+        vector: VectorInput,
     },
     /// A score.
     Score(ScoreExpr),
@@ -250,7 +253,7 @@ pub struct Recall {
     /// The number of searches; query vectors are sampled from the documents using `seed`.
     pub searches: usize,
     /// An attribute and query vector for a single search, instead of sampling.
-    pub rank_by: Option<(String, RawValue)>,
+    pub rank_by: Option<(String, VectorInput)>,
     /// Results per search.
     pub top_k: usize,
     /// The row filter.
@@ -307,7 +310,7 @@ pub struct Fuse {
 #[derive(Debug, Clone, PartialEq)]
 pub struct QueryRequest {
     /// 1 to 16 subqueries.
-    pub asks: Vec<Subquery>,
+    pub subqueries: Vec<Subquery>,
     /// Fuses the results into one list; all subqueries must then be row queries.
     pub fuse: Option<Fuse>,
     /// Whether to return the plan instead of executing it.
@@ -448,7 +451,7 @@ impl Aggregate {
 impl QueryRequest {
     /// The query of a change feed: a request with `since` for rows in id order.
     pub fn feed(&self) -> Option<&Query> {
-        match (self.asks.as_slice(), &self.since, &self.fuse) {
+        match (self.subqueries.as_slice(), &self.since, &self.fuse) {
             ([Subquery::Rows(query)], Some(_), None) if query.rank_by == RankBy::Id => Some(query),
             _ => None,
         }
@@ -457,7 +460,7 @@ impl QueryRequest {
     /// Creates a strongly consistent request with default options.
     pub fn new(subqueries: Vec<Subquery>) -> Self {
         Self {
-            asks: subqueries,
+            subqueries,
             fuse: None,
             explain: false,
             explain_rows: false,

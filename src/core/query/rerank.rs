@@ -28,10 +28,13 @@ pub struct Rerank {
 impl Rerank {
     /// The most rows that the subqueries can return together.
     fn max_candidates(request: &QueryRequest) -> usize {
-        let limits = request.asks.iter().map(|subquery| match subquery.base() {
-            Subquery::Rows(query) => query.limit,
-            _ => 0,
-        });
+        let limits = request
+            .subqueries
+            .iter()
+            .map(|subquery| match subquery.base() {
+                Subquery::Rows(query) => query.limit,
+                _ => 0,
+            });
         limits.fold(0, usize::saturating_add)
     }
 
@@ -48,7 +51,7 @@ impl Rerank {
             return invalid("expected a text in `query`, found only white space");
         }
         let is_paged = request
-            .asks
+            .subqueries
             .iter()
             .any(|subquery| subquery.paging().is_on());
         if is_paged || request.since.is_some() || request.fuse.is_some() {
@@ -72,7 +75,7 @@ impl Rerank {
         let is_listed =
             |paths: &[String]| paths.iter().any(|path| schema.nesting.covers(path, name));
         let mut computations = BTreeMap::new();
-        for subquery in &request.asks {
+        for subquery in &request.subqueries {
             let Subquery::Rows(query) = subquery.base() else {
                 return invalid("`aggregate_by` returns no rows");
             };

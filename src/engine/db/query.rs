@@ -4,11 +4,10 @@ use super::document::Literal;
 use super::filter::Filter;
 use super::read_options::{PageStart, ReadOptions};
 use crate::error::{Error, Result};
-use crate::query::embed::Embed;
 use crate::query::facets::Facet;
 use crate::query::request::{
-    self, Consistency, Fuse, FuseBy, Include, OrderKey, Point, QueryRequest, RANK_CONSTANT, RankBy,
-    ScoreExpr, Subquery,
+    self, Consistency, Embed, Fuse, FuseBy, Include, OrderKey, Point, QueryRequest, RANK_CONSTANT,
+    RankBy, ScoreExpr, Subquery,
 };
 use crate::query::search::{SearchBox, SearchQuery};
 
@@ -20,7 +19,7 @@ const DEFAULT_FEED_LIMIT: usize = 1_000;
 pub fn nearest(attribute: &str, vector: &[f32]) -> Query {
     Query::new(Ranking::Single(RankBy::Vector {
         attribute: attribute.to_owned(),
-        vector: Literal::from(vector).0,
+        vector: Literal::from(vector).0.into(),
         exact: false,
     }))
 }
@@ -29,7 +28,7 @@ pub fn nearest(attribute: &str, vector: &[f32]) -> Query {
 pub fn nearest_text(attribute: &str, text: &str) -> Query {
     Query::new(Ranking::Single(RankBy::Vector {
         attribute: attribute.to_owned(),
-        vector: Embed::new(text).into_vector(),
+        vector: Embed::new(text).into(),
         exact: false,
     }))
 }
@@ -45,13 +44,13 @@ pub fn bm25(attribute: &str, text: &str) -> Query {
 
 /// Ranks by relevance to text as typed into a search box, such as `"exact phrase" +rust -java price:<10`. No text is an error.
 pub fn search(text: &str) -> Query {
-    search_with(SearchBox::new(text))
+    search_with(super::request::SearchBox::new(text))
 }
 
 /// Like [`search`], with options such as the attributes to search and their weights.
-pub fn search_with(search_box: SearchBox) -> Query {
+pub fn search_with(search_box: super::request::SearchBox) -> Query {
     Query {
-        search: Some(search_box),
+        search: Some(search_box.into()),
         ..scan()
     }
 }
@@ -212,7 +211,11 @@ impl Query {
     /// Builds the request, for [`Namespace::execute`](super::Namespace::execute), `estimate` or `explain`.
     ///
     /// Errors: `InvalidRequest` for what is invalid under any schema.
-    pub fn into_request(mut self) -> Result<QueryRequest> {
+    pub fn into_request(self) -> Result<super::request::QueryRequest> {
+        self.build().map(Into::into)
+    }
+
+    pub(super) fn build(mut self) -> Result<QueryRequest> {
         let options = std::mem::take(&mut self.options);
         if options.since.is_some() && self.is_plain_scan() {
             self.limit.get_or_insert(DEFAULT_FEED_LIMIT);

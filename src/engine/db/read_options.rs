@@ -2,6 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::request::SearchBox;
 use super::validate;
 use crate::engine::parse_datetime;
 use crate::error::{Error, Result};
@@ -71,7 +72,7 @@ impl ReadOptions {
                 Paging::After(cursor.place)
             }
         };
-        for subquery in &mut request.asks {
+        for subquery in &mut request.subqueries {
             set_paging(subquery, paging.clone());
         }
         validate::check_options(&request)?;
@@ -97,9 +98,9 @@ fn set_paging(subquery: &mut Subquery, paging: Paging) {
 /// older cursors are refused.
 fn fingerprint(request: &QueryRequest) -> u64 {
     let mut text = format!("{:?}", request.since);
-    for subquery in &request.asks {
+    for subquery in &request.subqueries {
         let search = match subquery {
-            Subquery::Search(query) => query.search.as_ref(),
+            Subquery::Search(query) => query.search.clone().map(SearchBox::from),
             _ => None,
         };
         let order = match subquery.base() {

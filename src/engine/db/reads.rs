@@ -6,6 +6,7 @@ use super::handle::Namespace;
 use super::hit::Hit;
 use super::page::{Groups, Page};
 use super::query::Query;
+use super::request;
 use super::validate::check_request;
 use crate::engine::Estimate;
 use crate::error::{Error, Result};
@@ -24,7 +25,7 @@ impl Namespace {
     ///
     /// Errors: `Gone` if the state of `as_of`, `since` or the cursor is no longer retained.
     pub async fn page(&self, query: Query) -> Result<Page> {
-        let request = query.into_request()?;
+        let request = query.build()?;
         Ok(Page::new(&request, self.run(&request).await?))
     }
 
@@ -37,7 +38,7 @@ impl Namespace {
         attribute: &str,
         text: &str,
     ) -> Result<Vec<Hit>> {
-        let mut request = query.into_request()?;
+        let mut request = query.build()?;
         let fuse = request.fuse.take();
         let rerank = Rerank {
             model: model.to_owned(),
@@ -46,7 +47,7 @@ impl Namespace {
             limit: fuse.as_ref().map(|fuse| fuse.limit),
             offset: fuse.map_or(0, |fuse| fuse.offset),
         };
-        let response = self.execute_reranked(&request, &rerank).await?;
+        let response = self.run_reranked(&request, &rerank).await?;
         Ok(Page::new(&request, response).hits)
     }
 
@@ -62,25 +63,27 @@ impl Namespace {
 
     /// Runs an aggregation. Errors: as [`page`](Self::page).
     pub async fn aggregate(&self, aggregation: Aggregation) -> Result<Groups> {
-        let request = aggregation.into_request()?;
+        let request = aggregation.build()?;
         Groups::new(&request, self.run(&request).await?)
     }
 
     /// Runs any request that the server can: several subqueries on one state, scores, highlights, measurements of recall.
     ///
     /// [`Query::into_request`] gives a request to start from, and [`request`](crate::request) has its parts.
-    pub async fn execute(&self, request: &QueryRequest) -> Result<QueryResponse> {
-        check_request(request)?;
-        self.run(request).await
+    pub async fn execute(&self, request: &request::QueryRequest) -> Result<QueryResponse> {
+        self.run(&checked(request)?).await
     }
 
     /// Like [`execute`](Self::execute), but orders the rows of all subqueries by a model, as one result.
     pub async fn execute_reranked(
         &self,
-        request: &QueryRequest,
+        request: &request::QueryRequest,
         rerank: &Rerank,
     ) -> Result<QueryResponse> {
-        check_request(request)?;
+        self.run_reranked(&checked(request)?, rerank).await
+    }
+
+    async fn run_reranked(&self, request: &QueryRequest, rerank: &Rerank) -> Result<QueryResponse> {
         let (engine, name) = self.target()?;
         let mut vectors = QueryVectors::default();
         engine
@@ -89,18 +92,17 @@ impl Namespace {
     }
 
     /// Predicts the cost of a request without running it, from the state that this process last read.
-    pub async fn estimate(&self, request: &QueryRequest) -> Result<Estimate> {
-        check_request(request)?;
+    pub async fn estimate(&self, request: &request::QueryRequest) -> Result<Estimate> {
+        let request = checked(request)?;
         let (engine, name) = self.target()?;
-        engine.estimate(&name, request).await
+        engine.estimate(&name, &request).await
     }
 
     /// Describes the plan of a request, for people to read.
-    pub async fn explain(&self, request: &QueryRequest) -> Result<String> {
-        check_request(request)?;
+    pub async fn explain(&self, request: &request::QueryRequest) -> Result<String> {
         let request = QueryRequest {
             explain: true,
-            ..request.clone()
+            ..checked(request)?
         };
         match self.run(&request).await?.found.pop() {
             Some(SubqueryResult::Plan(plan)) => Ok(plan),
@@ -112,4 +114,10 @@ impl Namespace {
         let (engine, name) = self.target()?;
         engine.query(&name, request).await
     }
+}
+
+/// Converts and validates a request that a program has built by hand.
+fn checked(request: &request::QueryRequest) -> Result<QueryRequest> {
+    let request = request.to_inner();
+    check_request(&request).map(|()| request)
 }

@@ -21,7 +21,7 @@ const FRAGMENT_LIMIT_RANGE: RangeInclusive<usize> = 1..=limits::FRAGMENTS_MAX;
 /// Checks a request that no builder has made.
 pub(super) fn check_request(request: &QueryRequest) -> Result<()> {
     check_options(request)?;
-    for subquery in &request.asks {
+    for subquery in &request.subqueries {
         subquery.filter().map_or(Ok(()), check_filter)?;
         let Subquery::Rows(query) = subquery.base() else {
             continue;
@@ -53,7 +53,7 @@ pub(super) fn check_options(request: &QueryRequest) -> Result<()> {
     if let Some(query) = request.feed() {
         check_range("`limit`", QUERY_LIMIT_RANGE, query.limit)?;
     }
-    for subquery in &request.asks {
+    for subquery in &request.subqueries {
         if let Subquery::Search(query) = subquery {
             check_search(query)?;
         }

@@ -9,8 +9,7 @@ use crate::catalog::Attempt;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::State;
 use crate::query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison};
-use crate::query::embed::Embed;
-use crate::query::request::{Query, QueryRequest, RankBy, Subquery};
+use crate::query::request::{Embed, Query, QueryRequest, RankBy, Subquery};
 use crate::types::document::{AttributeSpec, SchemaSpec, WriteBatch};
 use crate::types::embedding::{Backfill, EmbedChange, EmbedSpec, Embedding, EmbeddingUpdate};
 use crate::types::{AttributeType, NamespaceName, NamespaceSchema, ScalarType};
@@ -207,14 +206,13 @@ impl Embeddings {
         }
         // A query that is refused must not follow others that were paid for.
         for query in &queries {
-            Embed::bind(&schema, attribute, &Embed::new(&query.text).into_vector())?;
+            Embed::new(&query.text).bind(&schema, attribute)?;
             QueryComparison::new(query.clone(), schema.id_kind, Default::default(), limit)?;
         }
         let mut comparisons = Vec::new();
         for query in queries {
             let nearest = |attribute: &str| {
-                let (attribute, vector) =
-                    (attribute.to_owned(), Embed::new(&query.text).into_vector());
+                let (attribute, vector) = (attribute.to_owned(), Embed::new(&query.text).into());
                 Subquery::Rows(Query::new(
                     RankBy::Vector {
                         attribute,

@@ -10,9 +10,9 @@ use crate::catalog::{Attempt, ModelCharge};
 use crate::error::{Error, Result};
 use crate::models::{Model, ModelMeter, TextRole, TokenEstimate};
 use crate::namespace::{GrowthPermit, Namespace, View};
-use crate::query::embed::{self, BoundEmbed, Embed, QueryModel, QueryVectors};
+use crate::query::embed::{self, BoundEmbed, QueryModel, QueryVectors};
 use crate::query::reply::{QueryResponse, SearchReport, SubqueryResult};
-use crate::query::request::QueryRequest;
+use crate::query::request::{QueryRequest, VectorInput};
 use crate::query::rerank::Rerank;
 use crate::query::search::semantic;
 use crate::read::{QueryViews, model_switch_error, visible_schema};
@@ -63,7 +63,7 @@ impl Engine {
                 .await?;
             texts.with_vectors(vectors)
         };
-        let mut response = self.query(name, &request).await?;
+        let mut response = self.run_query(name, &request).await?;
         // The query may have read a later state than its texts were bound to.
         if request.since.is_some() && request.as_of.is_none() {
             texts.check_meaning(name, &namespace.view())?;
@@ -204,7 +204,7 @@ impl Engine {
 
 /// A request with texts in place of query vectors, bound to one schema.
 struct QueryTexts {
-    /// The request without a semantic weight.
+    /// The request with its search by meaning expanded.
     request: QueryRequest,
     distinct: Vec<BoundEmbed>,
     /// For each query vector of the request, the index of its text in `distinct`.
@@ -216,8 +216,9 @@ impl QueryTexts {
     fn bind(request: &QueryRequest, schema: &NamespaceSchema) -> Result<Self> {
         let mut request = semantic::expand(request, schema)?;
         let (mut distinct, mut places) = (Vec::new(), Vec::new());
-        for (attribute, vector) in request.asks.iter_mut().flat_map(embed::vectors_mut) {
-            places.push(Embed::bind(schema, attribute, vector)?.map(|text| {
+        for (attribute, vector) in request.subqueries.iter_mut().flat_map(embed::vectors_mut) {
+            let text = vector.text().map(|text| text.bind(schema, attribute));
+            places.push(text.transpose()?.map(|text| {
                 let index = distinct.iter().position(|other| *other == text);
                 index.unwrap_or_else(|| {
                     distinct.push(text);
@@ -252,11 +253,12 @@ impl QueryTexts {
     fn check_meaning(&self, name: &NamespaceName, view: &View) -> Result<()> {
         let (schema, mut asks) = (
             visible_schema(&self.request, &view.schema),
-            self.request.asks.clone(),
+            self.request.subqueries.clone(),
         );
         let vectors = asks.iter_mut().flat_map(embed::vectors_mut);
         for ((attribute, vector), place) in vectors.zip(&self.places) {
-            if let (Some(index), Ok(Some(text))) = (place, Embed::bind(&schema, attribute, vector))
+            if let (Some(index), Some(text)) = (place, vector.text())
+                && let Ok(text) = text.bind(&schema, attribute)
                 && !text.is_equivalent(&self.distinct[*index])
             {
                 return Err(model_switch_error(name));
@@ -287,14 +289,14 @@ impl QueryTexts {
         let vectors: Vec<RawValue> = self.distinct.iter().map(vector_of).collect();
         let mut request = self.request.clone();
         let places = request
-            .asks
+            .subqueries
             .iter_mut()
             .flat_map(embed::vectors_mut)
             .zip(&self.places);
         for ((attribute, vector), place) in places {
             if let Some(index) = *place {
                 attribute.clone_from(&self.distinct[index].attribute);
-                vector.clone_from(&vectors[index]);
+                *vector = VectorInput::Values(vectors[index].clone());
             }
         }
         request

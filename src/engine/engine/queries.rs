@@ -25,10 +25,20 @@ impl Engine {
         request: &QueryRequest,
     ) -> Result<QueryResponse> {
         if has_texts(request) {
-            return self
-                .query_with_models(name, request, None, &mut QueryVectors::default())
-                .await;
+            let mut vectors = QueryVectors::default();
+            self.query_with_models(name, request, None, &mut vectors)
+                .await
+        } else {
+            self.run_query(name, request).await
         }
+    }
+
+    /// Runs a request whose query vectors are all values.
+    pub(super) async fn run_query(
+        &self,
+        name: &NamespaceName,
+        request: &QueryRequest,
+    ) -> Result<QueryResponse> {
         let began_us = self.shared.clock.monotonic_us();
         let runner = QueryRunner {
             request,

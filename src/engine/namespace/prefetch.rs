@@ -51,7 +51,7 @@ impl Prefetch {
             .policy
             .as_ref()
             .and_then(|policy| policy.filter.as_ref());
-        for subquery in &request.asks {
+        for subquery in &request.subqueries {
             let attribute =
                 approximate_attribute(subquery.base()).and_then(|name| schema.get(name));
             // A tenant has codes of its own.

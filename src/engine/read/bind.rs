@@ -281,7 +281,7 @@ pub(super) async fn bind_off_loop<'a>(
     schema: &Arc<NamespaceSchema>,
     compute: &ComputePool,
 ) -> Result<Vec<PreparedSubquery<'a>>> {
-    if is_cheap(&request.asks, schema) {
+    if is_cheap(&request.subqueries, schema) {
         return bind_all(request, schema);
     }
     let (request, schema) = (request.clone(), Arc::clone(schema));
@@ -303,14 +303,19 @@ pub(super) fn bind_all<'a>(
             "{subject}: expected {min} to {max}, found {count}"
         ))),
     };
-    check_range("`queries`", 1, limits::SUBQUERIES_MAX, request.asks.len())?;
-    let patterns = request.asks.iter().map(Subquery::patterns).sum();
+    check_range(
+        "`queries`",
+        1,
+        limits::SUBQUERIES_MAX,
+        request.subqueries.len(),
+    )?;
+    let patterns = request.subqueries.iter().map(Subquery::patterns).sum();
     let max = limits::FILTER_PATTERNS_MAX;
     check_range("patterns of one request", 0, max, patterns)?;
-    let clauses = request.asks.iter().map(Subquery::clauses).sum();
+    let clauses = request.subqueries.iter().map(Subquery::clauses).sum();
     let max = limits::REQUEST_CLAUSES_MAX;
     check_range("clauses of scores in one request", 0, max, clauses)?;
-    let token_bytes = request.asks.iter().map(Subquery::token_bytes).sum();
+    let token_bytes = request.subqueries.iter().map(Subquery::token_bytes).sum();
     let max = limits::FILTER_TOKEN_BYTES_MAX;
     check_range(
         "bytes of text for the token filters of one request",
@@ -318,7 +323,7 @@ pub(super) fn bind_all<'a>(
         max,
         token_bytes,
     )?;
-    let facet_bytes: u64 = request.asks.iter().map(facet_filter_bytes).sum();
+    let facet_bytes: u64 = request.subqueries.iter().map(facet_filter_bytes).sum();
     if facet_bytes > limits::FACET_FILTER_BYTES_MAX {
         return Err(Error::invalid(format!(
             "`facets`: each has a copy of the filters: expected at most {} bytes of them in memory, found {facet_bytes}: use fewer facets or smaller filters",
@@ -326,9 +331,9 @@ pub(super) fn bind_all<'a>(
         )));
     }
     if let Some(fuse) = &request.fuse {
-        query::fuse::check(fuse, request.asks.len())?;
+        query::fuse::check(fuse, request.subqueries.len())?;
         if !request
-            .asks
+            .subqueries
             .iter()
             .all(|subquery| matches!(subquery.base(), Subquery::Rows(_)))
         {
@@ -337,9 +342,9 @@ pub(super) fn bind_all<'a>(
             ));
         }
     }
-    if request.asks.len() > 1
+    if request.subqueries.len() > 1
         && request
-            .asks
+            .subqueries
             .iter()
             .any(|subquery| subquery.paging().is_on())
     {
@@ -347,13 +352,17 @@ pub(super) fn bind_all<'a>(
             "`cursor` needs a single query: not allowed in `queries`",
         ));
     }
-    let bound = request.asks.iter().enumerate().map(|(index, subquery)| {
-        let bound = PreparedSubquery::bind(subquery, schema, &StoredSpellings::default());
-        bound.map_err(|error| match request.asks.len() {
-            1 => error,
-            _ => error.within(&format!("queries[{index}]")),
-        })
-    });
+    let bound = request
+        .subqueries
+        .iter()
+        .enumerate()
+        .map(|(index, subquery)| {
+            let bound = PreparedSubquery::bind(subquery, schema, &StoredSpellings::default());
+            bound.map_err(|error| match request.subqueries.len() {
+                1 => error,
+                _ => error.within(&format!("queries[{index}]")),
+            })
+        });
     bound.collect()
 }
 

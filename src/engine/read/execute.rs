@@ -63,10 +63,18 @@ pub(super) async fn run(
 ) -> Result<SubqueryOutput<(Vec<SubqueryResult>, Vec<SearchReport>)>> {
     let outputs: Vec<ReportedOutput> = match <[PreparedSubquery<'_>; 1]>::try_from(prepared) {
         Ok([only_subquery]) => {
-            vec![run_prepared(namespace, source, (0, &request.asks[0]), only_subquery).await?]
+            vec![
+                run_prepared(
+                    namespace,
+                    source,
+                    (0, &request.subqueries[0]),
+                    only_subquery,
+                )
+                .await?,
+            ]
         }
         Err(all_subqueries) => {
-            let subqueries = request.asks.iter().enumerate().zip(all_subqueries);
+            let subqueries = request.subqueries.iter().enumerate().zip(all_subqueries);
             let outputs: Vec<_> = subqueries
                 .map(|(subquery, prepared)| run_prepared(namespace, source, subquery, prepared))
                 .collect();
@@ -79,7 +87,7 @@ pub(super) async fn run(
         }
     };
     let has_reports = request
-        .asks
+        .subqueries
         .iter()
         .any(|subquery| matches!(subquery, Subquery::Search(_)));
     let (mut results, mut reports) = (Vec::with_capacity(outputs.len()), Vec::new());

@@ -56,7 +56,7 @@ impl QueryViews {
         if let Some(earlier) = &self.earlier {
             since::check_request(&request, earlier, &self.view)?;
             // The cursor of a feed is not that of a query.
-            if let [Subquery::Rows(query)] = request.asks.as_mut_slice() {
+            if let [Subquery::Rows(query)] = request.subqueries.as_mut_slice() {
                 query.paging = Paging::Off;
             }
             request.since = None;

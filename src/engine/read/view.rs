@@ -110,7 +110,7 @@ pub(super) async fn run_view(
     if degraded.is_some() {
         shared.metrics.damage.degraded_queries_total.inc();
     }
-    let n_skipped = n_skipped * request.asks.len() as u64;
+    let n_skipped = n_skipped * request.subqueries.len() as u64;
     let coverage = Coverage {
         as_of_seq: view.seq,
         rows_total: source.live_rows(),

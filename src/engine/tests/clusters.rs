@@ -45,7 +45,7 @@ fn nearest(vector: RawValue, exact: bool, filter: Filter) -> Query {
     Query {
         rank_by: RankBy::Vector {
             attribute: "vector".to_owned(),
-            vector,
+            vector: vector.into(),
             exact,
         },
         limit: 20,

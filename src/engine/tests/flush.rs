@@ -72,7 +72,8 @@ fn nearest(limit: usize) -> Query {
             vector: RawValue::Numbers {
                 values: vec![3.0, 1_900.0],
                 integers: false,
-            },
+            }
+            .into(),
             exact: false,
         },
         limit,

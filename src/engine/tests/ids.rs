@@ -41,7 +41,8 @@ async fn vector_and_text_queries_return_the_same_rows_for_ids_with_and_without_g
         vector: RawValue::Numbers {
             values: vec![ROWS as f64, 1.0],
             integers: false,
-        },
+        }
+        .into(),
         exact: false,
     };
     let by_text = RankBy::Score(ScoreExpr::Text {

@@ -70,7 +70,7 @@ fn counts() -> QueryRequest {
         filter: None,
     };
     QueryRequest {
-        asks: vec![Subquery::Totals(asked)],
+        subqueries: vec![Subquery::Totals(asked)],
         ..QueryRequest::from(all())
     }
 }

@@ -69,7 +69,7 @@ fn nearest() -> Query {
     Query {
         rank_by: RankBy::Vector {
             attribute: "vector".to_owned(),
-            vector,
+            vector: vector.into(),
             exact: false,
         },
         limit: 3,

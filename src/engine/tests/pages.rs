@@ -107,7 +107,7 @@ async fn all_pages_of_an_aggregation_read_the_same_state() {
     library(&engine).await;
     let ask = |limit, cursor: Option<Cursor>, paging| QueryRequest {
         as_of: cursor.map(|cursor| cursor.as_of().into()),
-        asks: vec![Subquery::Totals(Aggregate {
+        subqueries: vec![Subquery::Totals(Aggregate {
             offset: 0,
             folds: vec![("n".to_owned(), Fold::Count)],
             groups: vec![GroupBy {

@@ -108,7 +108,7 @@ async fn subqueries_see_one_state_despite_a_concurrent_write() {
         filter: None,
     };
     let asked = QueryRequest {
-        asks: vec![
+        subqueries: vec![
             Subquery::Rows(all()),
             Subquery::Totals(count.clone()),
             Subquery::Rows(all()),
@@ -171,7 +171,7 @@ async fn recall_measurement_samples_live_vectors_and_filters_the_results() {
         seed: 5,
     };
     let asked = QueryRequest {
-        asks: vec![Subquery::Recall(recall)],
+        subqueries: vec![Subquery::Recall(recall)],
         ..QueryRequest::from(all())
     };
     let answers = engine.query(&name(), &asked).await.expect("an answer");
@@ -255,7 +255,8 @@ async fn vector_search_finds_the_nearest_rows_across_all_tail_chunks() {
             vector: RawValue::Numbers {
                 values: vec![100.0, 0.0],
                 integers: true,
-            },
+            }
+            .into(),
             exact: false,
         },
         limit: 7,
@@ -364,7 +365,7 @@ async fn positive_and_negative_zero_form_one_group() {
                 filter: None,
             };
             let asked = QueryRequest {
-                asks: vec![Subquery::Totals(asked)],
+                subqueries: vec![Subquery::Totals(asked)],
                 ..QueryRequest::from(all())
             };
             let answers = engine.query(&name(), &asked).await.expect("an answer");

@@ -123,7 +123,8 @@ fn battery() -> Vec<QueryRequest> {
                 vector: RawValue::Numbers {
                     values: vector(4_000),
                     integers: false,
-                },
+                }
+                .into(),
                 exact: false,
             },
             limit: 20,
@@ -136,7 +137,7 @@ fn battery() -> Vec<QueryRequest> {
         each: false,
     });
     asked.push(QueryRequest {
-        asks: vec![Subquery::Totals(Aggregate {
+        subqueries: vec![Subquery::Totals(Aggregate {
             offset: 0,
             folds: vec![("n".to_owned(), Fold::Count)],
             groups: groups[..1].to_vec(),

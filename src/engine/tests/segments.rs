@@ -186,7 +186,8 @@ fn nearest() -> Query {
             vector: RawValue::Numbers {
                 values: vec![5.0, 1.0],
                 integers: false,
-            },
+            }
+            .into(),
             exact: false,
         },
         limit: 3,

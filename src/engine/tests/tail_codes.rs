@@ -40,7 +40,8 @@ fn nearest(seed: u64, exact: bool, filter: Option<Filter>) -> Query {
             vector: RawValue::Numbers {
                 values: vector(seed),
                 integers: true,
-            },
+            }
+            .into(),
             exact,
         },
         limit: 3,

@@ -211,7 +211,8 @@ fn nearest(vector: &[i64], exact: bool, filter: &Filter) -> Query {
             vector: RawValue::Numbers {
                 values: vector.iter().map(|x| *x as f64).collect(),
                 integers: false,
-            },
+            }
+            .into(),
             exact,
         },
         limit: K,

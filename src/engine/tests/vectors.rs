@@ -64,7 +64,7 @@ fn nearest(attribute: &str, query: &[f32], exact: bool) -> Query {
     Query {
         rank_by: RankBy::Vector {
             attribute: attribute.to_owned(),
-            vector: RawValue::String(base64(query).into()),
+            vector: RawValue::String(base64(query).into()).into(),
             exact,
         },
         limit: 7,
@@ -286,7 +286,7 @@ async fn ranked_and_computed_distances_are_bit_identical_in_tail_and_segments() 
                     "again".to_owned(),
                     Compute::VectorDist {
                         attribute: "v".to_owned(),
-                        vector: RawValue::String(base64(&asked).into()),
+                        vector: RawValue::String(base64(&asked).into()).into(),
                     },
                 )],
                 ..nearest("v", &asked, false)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use elacsym::error::{Error, Result};
-use elacsym::query::request::{RankBy, Subquery};
+use elacsym::query::request::{RankBy, Subquery, VectorInput};
 use elacsym::types::document::RawValue;
 use elacsym::types::limits::VECTOR_DIMS_MAX;
 use elacsym_api::wire::query::body::{QueryBody, parse_query_fields};
@@ -23,7 +23,7 @@ fn parse_apart_from_vector(fields: &mut Fields) -> Option<QueryBody> {
         && body.format.cursor_fingerprint.is_none()
         && let Some(place) = vector_of(&mut body)
     {
-        *place = vector;
+        *place = vector.into();
         return Some(body);
     }
     replace_vector(fields, vector);
@@ -35,7 +35,7 @@ pub(super) fn with_vector(body: &QueryBody, vector: RawValue) -> Result<QueryBod
     let mut body = body.clone();
     let other_query_error =
         || Error::invalid("`query_many` takes the options of a single vector query");
-    *vector_of(&mut body).ok_or_else(other_query_error)? = vector;
+    *vector_of(&mut body).ok_or_else(other_query_error)? = vector.into();
     Ok(body)
 }
 
@@ -74,8 +74,8 @@ fn replace_vector(fields: &mut Fields, new_vector: RawValue) -> Option<RawValue>
 }
 
 /// The vector of a request that is a single vector query.
-fn vector_of(body: &mut QueryBody) -> Option<&mut RawValue> {
-    let [Subquery::Rows(query)] = body.request.asks.as_mut_slice() else {
+fn vector_of(body: &mut QueryBody) -> Option<&mut VectorInput> {
+    let [Subquery::Rows(query)] = body.request.subqueries.as_mut_slice() else {
         return None;
     };
     match &mut query.rank_by {

@@ -142,7 +142,8 @@ fn questions() -> Vec<Query> {
         vector: RawValue::Numbers {
             values: vec![2_000.0, 1.0],
             integers: true,
-        },
+        }
+        .into(),
         exact: false,
     };
     let key = OrderKey {
@@ -174,7 +175,7 @@ fn questions_of_maps() -> impl Iterator<Item = Query> {
     (0..MAPS).step_by(700).map(|map| Query {
         rank_by: RankBy::Vector {
             attribute: "vector".to_owned(),
-            vector: place_of(map),
+            vector: place_of(map).into(),
             exact: false,
         },
         limit: 5,

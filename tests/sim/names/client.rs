@@ -115,7 +115,7 @@ async fn ask_and_record<T>(
 ) {
     let world = &client.world;
     let sent_ms = world.now_ms();
-    let sent = client.note(format_args!("asks: {request:?}"));
+    let sent = client.note(format_args!("subqueries: {request:?}"));
     let answer = client.call(ask).await;
     let record = |request, heard, answered| {
         history.operations.lock().push(Operation {

@@ -53,7 +53,7 @@ async fn nearest(node: &Node, vector: &RawValue) -> Vec<DocId> {
     let query = Query {
         rank_by: RankBy::Vector {
             attribute: "vector".to_owned(),
-            vector: vector.clone(),
+            vector: vector.clone().into(),
             exact: false,
         },
         limit: 5,

@@ -109,7 +109,7 @@ pub fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBody> {
             is_flat: options.flatten.get()?.unwrap_or(false),
         },
         request: QueryRequest {
-            asks: subqueries,
+            subqueries,
             fuse,
             explain: false,
             explain_rows: options.explain.get()?.unwrap_or(false),

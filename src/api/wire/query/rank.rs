@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::score::{is_score, parse_score};
 use crate::error::Result;
-use crate::query::embed::Embed;
+use crate::query::request::{Embed, VectorInput};
 use crate::query::request::{OrderKey, RankBy};
 use crate::types::document::RawValue;
 use crate::types::limits;
@@ -139,7 +139,7 @@ object! {
     }
 }
 
-fn parse_embed(path: &str, operands: &[Value]) -> Result<RawValue> {
+fn parse_embed(path: &str, operands: &[Value]) -> Result<VectorInput> {
     let (text, model) = match operands {
         [Value::String(text)] => (text, None),
         [Value::String(text), Value::Object(options)] => {
@@ -152,14 +152,21 @@ fn parse_embed(path: &str, operands: &[Value]) -> Result<RawValue> {
             ));
         }
     };
-    Ok(model
-        .into_iter()
-        .fold(Embed::new(text), Embed::with_model)
-        .into_vector())
+    Ok(VectorInput::Text(Embed {
+        text: text.as_str().into(),
+        model: model.map(Into::into),
+    }))
 }
 
 /// Parses a query vector found at `path`: numbers, base64, a list of vectors, or a text to embed.
-pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
+pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<VectorInput> {
+    match value.as_array().map(Vec::as_slice) {
+        Some([Value::String(name), operands @ ..]) if name == EMBED => parse_embed(path, operands),
+        _ => parse_values(path, value).map(VectorInput::Values),
+    }
+}
+
+fn parse_values(path: &str, value: &Value) -> Result<RawValue> {
     let items = match value {
         Value::String(base64) => return Ok(RawValue::String(base64.as_str().into())),
         Value::Array(items) => items,
@@ -167,16 +174,13 @@ pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
     };
     match items.as_slice() {
         [] => return Err(invalid(path, "the query vector is empty")),
-        [Value::String(name), operands @ ..] if name == EMBED => {
-            return parse_embed(path, operands);
-        }
         [Value::Array(_), ..] => {
             let is_flat = |item: &Value| {
                 item.as_array()
                     .is_some_and(|numbers| numbers.first().is_none_or(Value::is_number))
             };
             let parse_item = |item: &Value| match is_flat(item) {
-                true => parse_vector(path, item),
+                true => parse_values(path, item),
                 false => Err(wrong_type(path, item, "a list of numbers")),
             };
             return items

@@ -122,12 +122,10 @@ impl FromJson<'_> for SearchExpr {
             corrects_typos: options
                 .typos
                 .unwrap_or(weight.is_none_or(|weight| weight == 0.0)),
+            semantic: weight,
             ..defaults
         };
-        Ok(Self(match weight {
-            Some(weight) => search_box.with_semantic(weight),
-            None => search_box,
-        }))
+        Ok(Self(search_box))
     }
 }
 

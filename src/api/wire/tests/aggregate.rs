@@ -121,8 +121,8 @@ fn malformed_aggregation_is_refused_with_status_and_message() {
 fn aggregations_and_group_by_are_parsed() {
     let body = r#"{"aggregate_by":{"n":["Count","id"],"s":["Sum","x"]},"group_by":["g",{"t":["ForEachUnique","tags"]}],"limit":{"total":7},"filters":["x","Gt",1],"consistency":{"level":"eventual"}}"#;
     let body = parse_query(body.as_bytes(), &meter()).expect("valid");
-    let [Subquery::Totals(aggregate)] = body.request.asks.as_slice() else {
-        panic!("numbers, not {:?}", body.request.asks);
+    let [Subquery::Totals(aggregate)] = body.request.subqueries.as_slice() else {
+        panic!("numbers, not {:?}", body.request.subqueries);
     };
     let folds = [
         ("n".to_owned(), Fold::Count),

@@ -37,7 +37,7 @@ fn batch_of(body: &[u8], meter: &Meter) -> Result<WriteBatch> {
 
 fn parse_query(body: &[u8]) -> Result<(Query, common::VectorEncoding)> {
     let body = query::parse_query(body, &meter())?;
-    match body.request.asks.as_slice() {
+    match body.request.subqueries.as_slice() {
         [Subquery::Rows(query)] => Ok((query.clone(), body.format.encoding)),
         other => panic!("one question for rows, not {other:?}"),
     }

@@ -29,14 +29,14 @@ fn query_with_cursor_or_as_of_parses_to_its_page_and_point() {
     ] {
         let first_page_body = format!(r#"{{{fields},"limit":3,"cursor":true}}"#);
         let request = parse(&first_page_body).expect("a first page").request;
-        assert_eq!(request.asks[0].paging(), &Paging::First);
+        assert_eq!(request.subqueries[0].paging(), &Paging::First);
         assert_eq!(request.as_of, None);
         let text = text_for(&first_page_body, &cursor);
         // The limit and returned attributes may change between pages; the query may not.
         let next_page_body = format!(r#"{{{fields},"limit":5,"cursor":"{text}"}}"#);
         let body = parse(&next_page_body).expect("a next page");
         let expected_paging = Paging::After(cursor.place.clone());
-        assert_eq!(body.request.asks[0].paging(), &expected_paging);
+        assert_eq!(body.request.subqueries[0].paging(), &expected_paging);
         assert_eq!(body.request.as_of, Some(cursor.as_of().into()));
         let changed_body = next_page_body.replace("year", "yeah");
         let error = parse(&changed_body).expect_err("another question");
@@ -47,7 +47,7 @@ fn query_with_cursor_or_as_of_parses_to_its_page_and_point() {
             r#"{{"rank_by":["id","asc"],"limit":3{unpaged_fields}}}"#
         ));
         let body = body.expect("no page");
-        assert_eq!(body.request.asks[0].paging(), &Paging::Off);
+        assert_eq!(body.request.subqueries[0].paging(), &Paging::Off);
         assert_eq!(
             (body.request.as_of, body.format.cursor_fingerprint),
             (None, None)

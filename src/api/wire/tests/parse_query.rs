@@ -176,7 +176,7 @@ fn vector_and_ordered_queries_are_parsed() {
     };
     let expected_rank = RankBy::Vector {
         attribute: "v".to_owned(),
-        vector,
+        vector: vector.into(),
         exact: false,
     };
     assert_eq!(query.rank_by, expected_rank);

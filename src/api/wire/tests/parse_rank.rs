@@ -297,7 +297,7 @@ fn limit_per_and_computed_attributes_are_parsed() {
 fn questions_of(body: &str) -> crate::error::Result<(usize, Option<Fuse>)> {
     let body = query::parse_query(body.as_bytes(), &meter())?;
     assert!(body.format.is_multi);
-    Ok((body.request.asks.len(), body.request.fuse))
+    Ok((body.request.subqueries.len(), body.request.fuse))
 }
 
 const Q: &str = r#"{"rank_by":["id","asc"],"limit":3},{"rank_by":["id","desc"],"limit":7}"#;

@@ -32,7 +32,8 @@ fn near(attribute: &str, values: &[f64], exact: bool) -> RankBy {
         vector: RawValue::Numbers {
             values: values.to_vec(),
             integers: false,
-        },
+        }
+        .into(),
         exact,
     }
 }

@@ -66,7 +66,7 @@ impl QueryRequest {
     pub fn fingerprint(&self) -> Option<Fingerprint> {
         if self.explain
             || self
-                .asks
+                .subqueries
                 .iter()
                 .any(|subquery| matches!(subquery, Subquery::Recall(_)))
         {
@@ -81,7 +81,7 @@ impl QueryRequest {
                 .iter()
                 .for_each(|weight| weight.to_bits().hash(&mut digest));
         }
-        self.asks
+        self.subqueries
             .iter()
             .for_each(|subquery| hash_subquery(subquery, &mut digest));
         Some(Fingerprint {
@@ -103,7 +103,7 @@ impl QueryRequest {
             consistency: Consistency::Strong,
             ..self.clone()
         };
-        request.asks.iter_mut().for_each(reset);
+        request.subqueries.iter_mut().for_each(reset);
         request
     }
 }
@@ -163,6 +163,7 @@ fn hash_subquery(subquery: &Subquery, digest: &mut impl Hasher) {
                     search.requires_all,
                     search.last_as_prefix,
                     search.corrects_typos,
+                    search.semantic.map(f64::to_bits),
                 )
                     .hash(digest);
                 search

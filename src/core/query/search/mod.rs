@@ -55,6 +55,8 @@ pub struct SearchBox {
     pub last_as_prefix: bool,
     /// Whether words that no document contains are corrected.
     pub corrects_typos: bool,
+    /// The weight of the text's embedding against its words, 0 to 1. Needs an embedded attribute.
+    pub semantic: Option<f64>,
 }
 
 /// A default attribute of a search box.
@@ -121,12 +123,9 @@ impl SearchQuery {
         let Some(search_box) = &self.search else {
             return Ok(None);
         };
-        if !semantic::is_by_meaning_alone(self) {
-            return search_box.translate_with(schema, spellings).map(Some);
-        }
-        let translation = semantic::without_weight(search_box).translate_with(schema, spellings)?;
+        let translation = search_box.translate_with(schema, spellings)?;
         Ok(Some(Translation {
-            is_by_meaning: true,
+            is_by_meaning: semantic::is_by_meaning_alone(self),
             ..translation
         }))
     }
@@ -141,22 +140,13 @@ impl SearchBox {
             requires_all: false,
             last_as_prefix: false,
             corrects_typos: true,
+            semantic: None,
         }
     }
 
     /// Creates a search box for text that is no query: all of it is searched as words, whatever signs it has.
     pub fn plain(text: &str) -> Self {
         Self::new(syntax::escape(text))
-    }
-
-    /// Also ranks by the embedding of the text, with a weight of 0 to 1 against its words. Needs an embedded attribute.
-    #[must_use]
-    pub fn with_semantic(mut self, weight: f64) -> Self {
-        self.fields.push(SearchField {
-            attribute: semantic::FIELD.to_owned(),
-            weight,
-        });
-        self
     }
 
     /// Translates the text, replacing words by their `corrections`. Errors: `InvalidRequest` for an unknown attribute in `fields`.

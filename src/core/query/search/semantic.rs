@@ -5,15 +5,12 @@ use tantivy_query_grammar::{Occur, UserInputAst, UserInputLeaf};
 use super::leaf::Literal;
 use super::{SearchBox, SearchQuery, Translation, syntax};
 use crate::error::{Error, Result};
-use crate::query::embed::Embed;
-use crate::query::request::{Fuse, FuseBy, Query, QueryRequest, RankBy, Subquery};
+use crate::query::request::{Embed, Fuse, FuseBy, Query, QueryRequest, RankBy, Subquery};
 use crate::types::embedding::is_blank;
 use crate::types::{NamespaceSchema, limits};
 
 /// The weight of meaning if a search asks for it without naming one.
 pub const DEFAULT_WEIGHT: f64 = 0.5;
-/// The entry among the fields of a search box that holds the weight.
-pub(super) const FIELD: &str = "$semantic";
 /// Each side ranks a multiple of this many rows, so that the pages within one multiple agree with each other.
 const DEPTH_STEP: usize = 100;
 
@@ -22,14 +19,7 @@ fn invalid(problem: &str) -> Error {
 }
 
 fn weight_of(search: &SearchQuery) -> Option<f64> {
-    let mut fields = search.search.as_ref()?.fields.iter();
-    Some(fields.rfind(|field| field.attribute == FIELD)?.weight)
-}
-
-pub(super) fn without_weight(search_box: &SearchBox) -> SearchBox {
-    let mut search_box = search_box.clone();
-    search_box.fields.retain(|field| field.attribute != FIELD);
-    search_box
+    search.search.as_ref()?.semantic
 }
 
 /// Whether a search gives all weight to the meaning, and already ranks by the vector for it.
@@ -51,17 +41,20 @@ pub fn is_requested(subquery: &Subquery) -> bool {
 
 fn take_weight(search: &mut SearchQuery) -> Option<f64> {
     let weight = pending_weight(search)?;
-    search.search = search.search.as_ref().map(without_weight);
+    search.search.as_mut()?.semantic = None;
     Some(weight)
 }
 
 /// Returns the request with a list by words, and one by meaning alone for each embedding. Errors: `InvalidRequest`.
 pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryRequest> {
     let mut request = request.clone();
-    let weighted_search = request.asks.iter_mut().find_map(|subquery| match subquery {
-        Subquery::Search(search) => Some((take_weight(search)?, SearchQuery::clone(search))),
-        _ => None,
-    });
+    let weighted_search = request
+        .subqueries
+        .iter_mut()
+        .find_map(|subquery| match subquery {
+            Subquery::Search(search) => Some((take_weight(search)?, SearchQuery::clone(search))),
+            _ => None,
+        });
     let Some((weight, search)) = weighted_search else {
         return Ok(request);
     };
@@ -73,7 +66,7 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
     let (Subquery::Rows(base), Some(search_box), 1, None) = (
         &search.base,
         &search.search,
-        request.asks.len(),
+        request.subqueries.len(),
         &request.since,
     ) else {
         return Err(invalid("expected a single query for rows, without `since`"));
@@ -103,15 +96,20 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
         ..search.clone()
     };
     let (mut weights, mut facets) = (vec![1.0 - weight], search.facets.clone());
-    request.asks = vec![Subquery::Search(Box::new(by_words))];
+    request.subqueries = vec![Subquery::Search(Box::new(by_words))];
     for attribute in &attributes {
         // Every document within the conditions has some relevance, so the facets count all of them.
-        request.asks.push(Subquery::Search(Box::new(SearchQuery {
-            base: Subquery::Rows(by_meaning(&candidates, attribute, &text)),
-            // Its conditions depend on the stored synonyms and variants, as those of the list by words do.
-            search: Some(search_box.clone().with_semantic(1.0)),
-            facets: facets.take(),
-        })));
+        request
+            .subqueries
+            .push(Subquery::Search(Box::new(SearchQuery {
+                base: Subquery::Rows(by_meaning(&candidates, attribute, &text)),
+                // Its conditions depend on the stored synonyms and variants, as those of the list by words do.
+                search: Some(SearchBox {
+                    semantic: Some(1.0),
+                    ..search_box.clone()
+                }),
+                facets: facets.take(),
+            })));
         weights.push(weight / attributes.len() as f64);
     }
     request.fuse = Some(Fuse {
@@ -147,7 +145,7 @@ fn by_meaning(base: &Query, attribute: &str, text: &str) -> Query {
     Query {
         rank_by: RankBy::Vector {
             attribute: attribute.to_owned(),
-            vector: Embed::new(text).into_vector(),
+            vector: Embed::new(text).into(),
             exact: false,
         },
         ..base.clone()

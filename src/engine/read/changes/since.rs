@@ -190,7 +190,7 @@ pub(in crate::read) fn check_request(request: &QueryRequest, old: &View, new: &V
         return refuse("cannot be combined with `allow_degraded` or a query plan");
     }
     if request
-        .asks
+        .subqueries
         .iter()
         .any(|subquery| !matches!(subquery.base(), Subquery::Rows(_)))
     {
@@ -201,7 +201,7 @@ pub(in crate::read) fn check_request(request: &QueryRequest, old: &View, new: &V
             refuse("without `rank_by` pages by `cursor`: remove `offset` and `limit.per`")
         }
         None if request
-            .asks
+            .subqueries
             .iter()
             .any(|subquery| subquery.paging().is_on()) =>
         {
@@ -442,7 +442,7 @@ fn row_query(subquery: &mut Subquery) -> Option<&mut Query> {
 
 /// Removes all that does not decide which rows a request returns.
 fn only_ids(mut request: QueryRequest) -> QueryRequest {
-    for subquery in &mut request.asks {
+    for subquery in &mut request.subqueries {
         if let Subquery::Search(search) = subquery {
             search.facets = None;
         }
@@ -461,7 +461,7 @@ fn only_ids(mut request: QueryRequest) -> QueryRequest {
 /// Raises the limits of a request by `n_rows`, as far as allowed.
 fn raise_limits(mut request: QueryRequest, n_rows: usize) -> QueryRequest {
     let raise_limit = |limit: usize, offset| (limit + n_rows).min(limits::QUERY_LIMIT_MAX - offset);
-    for query in request.asks.iter_mut().filter_map(row_query) {
+    for query in request.subqueries.iter_mut().filter_map(row_query) {
         query.limit = raise_limit(query.limit, query.offset);
         if let Some(per) = &mut query.per {
             per.limit = raise_limit(per.limit, query.offset);

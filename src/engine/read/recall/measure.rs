@@ -61,7 +61,7 @@ impl BoundRecall {
             .as_ref()
             .map_or(*first_name, |(name, _)| name);
         let vector = match &request.rank_by {
-            Some((name, vector)) => Some(bind_vector(schema, name, vector)?.1),
+            Some((name, vector)) => Some(bind_vector(schema, name, vector.values()?)?.1),
             None => None,
         };
         let id = schema.get(name).map(|attribute| attribute.id);
