@@ -29,7 +29,8 @@ use elacsym_engine::query::request::QueryRequest;
 use elacsym_engine::runtime::{ComputePool, SeededEntropy, SystemClock};
 use elacsym_engine::store::object::ObjectBucket;
 use elacsym_engine::telemetry::Metrics;
-use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::write::WriteBatch;
 use elacsym_engine::types::{DistanceMetric, DocId, NamespaceName};
 use elacsym_engine::vector::{PreparedQuery, TopK};
 use half::f16;
@@ -236,12 +237,7 @@ async fn written(set: &Set, segments: usize) -> (Engine, NamespaceName) {
             id: RawValue::Uint(id),
             attributes: vec![("vector".into(), value(vector))],
         });
-        let batch = WriteBatch {
-            upserts: documents.collect(),
-            has_upserts: true,
-            distance_metric: Some(set.metric),
-            ..WriteBatch::default()
-        };
+        let batch = WriteBatch::upsert(documents.collect()).with_metric(set.metric);
         engine.write(&name, batch, None).await.expect("a commit");
         if (at + 1).is_multiple_of(flushed_after) {
             engine.flush(&name).await.expect("a flush");

@@ -59,13 +59,13 @@ pub use self::{
     query::reply::{Change, Coverage, QueryResponse, Total},
     query::request::{AsOf, Consistency, OrderKey, Point},
     query::search::{Interpretation, SearchField, synonyms::SynonymRule},
-    types::document::WriteOutcome,
     types::embedding::{Backfill, Embedding, EmbeddingUpdate, EmbeddingUsage},
     types::multi_vector::MultiVector,
     types::operation::OperationFailure,
     types::settings::{
         MergeSettings, MergeSettingsChange, Pinning, Settings as NamespaceSettings, SettingsChange,
     },
+    types::write::WriteOutcome,
     types::{
         AttributeSchema, AttributeType, DistanceMetric, DocId, Factor, FullTextChange, IdKind,
         Language, NamespaceId, NamespaceSchema, ScalarType, Timestamp, Tokenizer, Value,

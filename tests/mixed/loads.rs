@@ -40,7 +40,7 @@ impl Simulation {
         load: &Load,
     ) -> Result<()> {
         let mut sample = batch_of(None, &load.edits(), self.features.has_vectors);
-        for (document, id) in sample.upserts.iter_mut().zip(0..) {
+        for (document, id) in sample.upserts_mut().into_iter().flatten().zip(0..) {
             document.id = RawValue::Uint(id);
         }
         engine.loads().declare(name, sample).await?;

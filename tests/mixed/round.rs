@@ -8,8 +8,9 @@ use elacsym::engine::BulkLoad;
 use elacsym::error::Error;
 use elacsym::runtime::clock::sleep_ms;
 use elacsym::tenancy::existing;
-use elacsym::types::document::{Document, RawValue, WriteBatch};
+use elacsym::types::document::{Document, RawValue};
 use elacsym::types::role::ServerRole;
+use elacsym::types::write::WriteBatch;
 use elacsym::types::{DistanceMetric, NamespaceName};
 use harness::network::{DISCOVERY_MS, Network};
 use harness::trap::Trap;
@@ -301,10 +302,8 @@ pub(super) fn batch_of(key: Option<&Key>, edits: &[(u64, Edit)], has_vectors: bo
         }
     };
     WriteBatch {
-        upserts: edits.iter().map(document).collect(),
-        has_upserts: true,
         distance_metric: has_vectors.then_some(DistanceMetric::EuclideanSquared),
         author: key.map(|key| key.name.into()),
-        ..WriteBatch::default()
+        ..WriteBatch::upsert(edits.iter().map(document).collect())
     }
 }

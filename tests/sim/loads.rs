@@ -17,7 +17,8 @@ use elacsym_engine::query::reply::{Dist, Reply, Row};
 use elacsym_engine::query::request::{AsOf, Query, QueryRequest, RankBy};
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::StoreKind;
-use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::write::{DocumentChanges, WriteBatch};
 use elacsym_engine::types::{DistanceMetric, DocId, NamespaceName, WalSeq};
 use harness::node::{Node, NodeOptions};
 use harness::seeds::{Outcome, in_virtual_time};
@@ -106,25 +107,22 @@ fn vector_of(version: u64) -> RawValue {
 }
 
 fn batch_of(edits: &[(u64, Edit)]) -> WriteBatch {
-    let mut batch = WriteBatch {
-        distance_metric: Some(DistanceMetric::EuclideanSquared),
-        ..WriteBatch::default()
-    };
+    let mut batch = DocumentChanges::default();
     for (id, edit) in edits {
         let id = RawValue::Uint(*id);
         match edit {
-            Edit::Upsert(version) => batch.upserts.push(Document {
+            Edit::Upsert(version) => batch.upserts.get_or_insert_default().push(Document {
                 id,
                 attributes: vec![("vector".into(), vector_of(*version))],
             }),
-            Edit::Patch => batch.patches.push(Document {
+            Edit::Patch => batch.patches.get_or_insert_default().push(Document {
                 id,
                 attributes: vec![("is_patched".into(), RawValue::Bool(true))],
             }),
-            Edit::Delete => batch.deletes.push(id),
+            Edit::Delete => batch.deletes.get_or_insert_default().push(id),
         }
     }
-    batch
+    WriteBatch::from(batch).with_metric(DistanceMetric::EuclideanSquared)
 }
 
 /// Repeats a call while it fails for a passing reason.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use elacsym_engine::query::reply::{Reply, Row};
 use elacsym_engine::query::request::{Consistency, Include, Paging, Query, RankBy};
 use elacsym_engine::types::condition::Condition;
-use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::types::document::{Document, RawValue};
 use elacsym_engine::types::filter::{CompareOp, Filter};
+use elacsym_engine::types::write::{DocumentChanges, WriteBatch};
 use elacsym_engine::types::{DocId, NamespaceName, Value};
 
 use crate::client::NAMESPACES;
@@ -50,16 +51,16 @@ pub(crate) fn query(filter: Option<Filter>, consistency: Consistency) -> Query {
 }
 
 pub(crate) fn batch_of(changes: &[(u64, Change)]) -> WriteBatch {
-    let mut batch = WriteBatch::default();
+    let mut batch = DocumentChanges::default();
     for (document, change) in changes {
         let id = RawValue::Int(*document as i64);
         let Some(value) = change.value() else {
-            batch.deletes.push(id);
-            batch.has_deletes = true;
+            batch.deletes.get_or_insert_default().push(id);
+
             continue;
         };
-        batch.has_upserts = true;
-        batch.upserts.push(Document {
+
+        batch.upserts.get_or_insert_default().push(Document {
             id,
             attributes: vec![
                 (Arc::from("v"), RawValue::Int(value as i64)),
@@ -80,7 +81,7 @@ pub(crate) fn batch_of(changes: &[(u64, Change)]) -> WriteBatch {
         }
         .map(Condition::Fixed);
     }
-    batch
+    batch.into()
 }
 
 pub(crate) fn show_rows<E: std::fmt::Debug>(heard: &Result<Reply, E>) -> String {

@@ -12,9 +12,10 @@ use elacsym_engine::query::reply::{Dist, Reply};
 use elacsym_engine::query::request::{Query, QueryRequest, RankBy};
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::StoreKind;
-use elacsym_engine::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
+use elacsym_engine::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use elacsym_engine::types::filter::{CompareOp, Filter};
 use elacsym_engine::types::role::ServerRole;
+use elacsym_engine::types::write::WriteBatch;
 use elacsym_engine::types::{AttributeType, DistanceMetric, DocId, NamespaceName, ScalarType};
 use harness::network::{DISCOVERY_MS, Network};
 use harness::node::{Node, NodeOptions};
@@ -196,19 +197,20 @@ impl Simulation {
     /// Upserts `n_rows` consecutive ids, deletes the next few, and usually flushes.
     async fn write(&mut self, name: &NamespaceName, n_rows: u64) -> Verdict {
         let (first, n_deletes) = (self.below(IDS), self.below(4).min(IDS - n_rows));
-        let mut batch = WriteBatch {
-            distance_metric: Some(DistanceMetric::EuclideanSquared),
-            ..WriteBatch::default()
-        };
+        let mut batch = WriteBatch::default().with_metric(DistanceMetric::EuclideanSquared);
         if self.dims == PADDED_DIMS && (n_rows == IDS || self.below(4) == 0) {
             batch.schema = Some(schema_with_tenant(TENANTS[self.below(2) as usize].0));
         }
+        let changes = batch.documents_mut().expect("changes by id");
         let documents = self.expected.entry(name.clone()).or_default();
         for position in 0..n_rows + n_deletes {
             let id = (first + position) % IDS;
             if position >= n_rows {
                 documents.remove(&id);
-                batch.deletes.push(RawValue::Uint(id));
+                changes
+                    .deletes
+                    .get_or_insert_default()
+                    .push(RawValue::Uint(id));
                 continue;
             }
             let version = self.world.choose(|random| random.below(1_000)) as i64;
@@ -220,7 +222,7 @@ impl Simulation {
             attributes.extend(
                 TENANTS.map(|(name, modulus)| (name.into(), RawValue::Int(version % modulus))),
             );
-            batch.upserts.push(Document {
+            changes.upserts.get_or_insert_default().push(Document {
                 id: RawValue::Uint(id),
                 attributes,
             });

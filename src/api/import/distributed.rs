@@ -11,7 +11,8 @@ use crate::error::{Error, Result};
 use crate::files::plan::Plan;
 use crate::tenancy::existing;
 use crate::types::NamespaceSchema;
-use crate::types::document::{Document, WriteBatch};
+use crate::types::document::Document;
+use crate::types::write::WriteBatch;
 use crate::wire::byte_stream::ByteStream;
 
 /// The pieces of an upload.
@@ -77,10 +78,8 @@ impl<'a> Pieces<'a> {
         let (mut documents, mut batches) = (piece.documents.into_iter(), Vec::new());
         while documents.len() > 0 {
             batches.push(WriteBatch {
-                upserts: documents.by_ref().take(n_rows).collect::<Vec<Document>>(),
-                has_upserts: true,
                 ttl_seconds: self.options.ttl_seconds,
-                ..WriteBatch::default()
+                ..WriteBatch::upsert(documents.by_ref().take(n_rows).collect::<Vec<Document>>())
             });
         }
         Ok(Some((batches, plan)))

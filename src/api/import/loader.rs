@@ -19,8 +19,9 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::files::numbers::RowNumbers;
 use crate::files::{Failure, Piece};
 use crate::tenancy::existing;
-use crate::types::document::{Document, WriteBatch};
+use crate::types::document::Document;
 use crate::types::quota::exceeds_whole_quota;
+use crate::types::write::{DocumentChanges, WriteBatch, WriteChanges};
 use crate::types::{NamespaceSchema, WalSeq, limits};
 use crate::wire::byte_stream::ByteStream;
 use crate::wire::idempotency::{check_key, short_digest};
@@ -297,8 +298,10 @@ impl Loader<'_> {
         declarations: &WriteBatch,
     ) -> Result<()> {
         let batch = Arc::new(WriteBatch {
-            upserts: documents.drain(..n_rows).collect(),
-            has_upserts: true,
+            changes: WriteChanges::Documents(DocumentChanges {
+                upserts: Some(documents.drain(..n_rows).collect()),
+                ..DocumentChanges::default()
+            }),
             bytes,
             ttl_seconds: self.options.ttl_seconds,
             author: self.target.author(),
@@ -307,7 +310,7 @@ impl Loader<'_> {
         let outcome = self.widener.write(&mut self.writer, &batch, key).await;
         self.count_commits();
         if outcome.is_err() {
-            for document in Arc::unwrap_or_clone(batch).upserts.into_iter().rev() {
+            for document in Arc::unwrap_or_clone(batch).take_upserts().into_iter().rev() {
                 documents.push_front(document);
             }
         }

@@ -9,8 +9,9 @@ use crate::files::Piece;
 use crate::files::numbers::{collision_error, has_attributes, row_number};
 use crate::query::reply::{Row, SubqueryResult};
 use crate::query::request::{Include, Query, RankBy};
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
 use crate::types::filter::{CompareOp, Filter};
+use crate::types::write::WriteBatch;
 use crate::types::{DocId, IdKind, NamespaceSchema, Timestamp};
 
 /// Stored documents that are compared at a time.
@@ -116,10 +117,8 @@ fn is_same_document(
         .then(|| schema.clone().without_embeddings());
     let schema = plain_schema.as_ref().unwrap_or(schema);
     let batch = WriteBatch {
-        upserts: vec![document],
-        has_upserts: true,
         distance_metric: schema.metric,
-        ..WriteBatch::default()
+        ..WriteBatch::upsert(vec![document])
     };
     bind(schema, &batch, now, schema.level())
         .is_ok_and(|bound| has_attributes(&bound.schema, &bound.rows, &stored_attributes))

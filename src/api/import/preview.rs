@@ -7,7 +7,8 @@ use crate::engine::Widener;
 use crate::error::{Error, Result};
 use crate::files::Piece;
 use crate::types::NamespaceSchema;
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::WriteBatch;
 use crate::wire::namespace::metadata::schema_view;
 use crate::wire::write::load::LoadPreview;
 
@@ -23,15 +24,15 @@ pub(super) fn validate(
     mut widener: Widener,
 ) -> Result<LoadPreview> {
     piece.drop_replaced();
-    (batch.has_upserts, batch.upserts) = (true, piece.documents);
+    batch.changes = WriteBatch::upsert(piece.documents).changes;
     let schema = loop {
         let error = match widener.dry_run(&mut schema, &batch) {
             Ok(bound) => break bound.schema,
             Err(error) => error,
         };
-        let Some(row) = error
-            .row()
-            .filter(|row| skips_invalid_rows && *row < batch.upserts.len())
+        let invalid_row = error.row().zip(batch.upserts_mut());
+        let Some((row, upserts)) =
+            invalid_row.filter(|(row, upserts)| skips_invalid_rows && *row < upserts.len())
         else {
             return Err(match advice(error.message()) {
                 "" => error,
@@ -39,13 +40,13 @@ pub(super) fn validate(
             });
         };
         if piece.failures.len() < REPORTED_FAILURES_MAX {
-            batch.upserts.remove(row);
+            upserts.remove(row);
             piece
                 .failures
                 .push(row_failure(&error, row, piece.lines.remove(row)));
         } else {
             // Each rejection costs a pass over the batch, and no more are listed.
-            batch.upserts.truncate(row);
+            upserts.truncate(row);
         }
     };
     piece.notes.extend(widener.notes());
@@ -54,7 +55,7 @@ pub(super) fn validate(
         errors: failures.map(Into::into).collect(),
         notes: piece.notes,
         rows: batch
-            .upserts
+            .upserts()
             .iter()
             .take(PREVIEW_ROWS)
             .map(document_to_json)

@@ -5,7 +5,7 @@ use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::{LoadIndexing, LoadJob, Segment, TaskOutput, TreeTask};
 use crate::import::{self, ImportOptions, Upload};
-use crate::types::document::WriteOutcome;
+use crate::types::write::WriteOutcome;
 
 impl Tenant {
     /// Gives the namespace the schema of a sample of the rows, and begins a load.

@@ -8,7 +8,8 @@ use crate::error::{Code, Error, Result};
 use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
 use crate::tenancy::existing;
-use crate::types::document::{RawValue, WriteBatch, WriteOutcome};
+use crate::types::document::RawValue;
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::wire::vecstore::{VECTOR, VecStoreStats};
 
 impl Tenant {
@@ -68,7 +69,11 @@ impl Tenant {
 
 /// Checks that every list of numbers in `vector` has `dimension` of them, unless that is 0.
 fn check_dimension(batch: &WriteBatch, dimension: usize) -> Result<()> {
-    let operations = batch.operations.iter().flatten().filter(|_| dimension > 0);
+    let operations = batch
+        .operations()
+        .into_iter()
+        .flatten()
+        .filter(|_| dimension > 0);
     for (name, value) in operations.flat_map(|operation| &operation.document.attributes) {
         if let (VECTOR, RawValue::Numbers { values, .. }) = (&**name, value)
             && values.len() != dimension

@@ -10,8 +10,9 @@ use crate::engine::{FlushOutcome, IdempotencyKey, Operation, after_commit};
 use crate::error::{Error, Result};
 use crate::tenancy::{check_batch, existing};
 use crate::types::NamespaceSchema;
-use crate::types::document::{RawAttributes, SchemaSpec, WriteBatch, WriteOutcome};
+use crate::types::document::{RawAttributes, SchemaSpec};
 use crate::types::system::TTL_SECONDS;
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::wire::vecstore::VecStoreCompaction;
 use crate::wire::write::documents::TTL_OPTION;
 
@@ -114,7 +115,7 @@ impl Tenant {
     }
 
     async fn commit(&self, batch: WriteBatch, key: Option<IdempotencyKey>) -> Result<WriteOutcome> {
-        let n_operations = batch.operations.as_ref().map_or(0, Vec::len);
+        let n_operations = batch.operations().map_or(0, <[_]>::len);
         let new_shards = self.check_shards(batch.num_shards).await?;
         let outcome = self
             .engine()
@@ -156,10 +157,10 @@ impl Tenant {
 
     /// Checks the size of a batch, signs it with the caller's name, and gives it the server's rule for long texts.
     fn admit_batch(&self, batch: &mut WriteBatch) -> Result<()> {
-        let n_documents = batch.upserts.len()
-            + batch.patches.len()
-            + batch.deletes.len()
-            + batch.operations.as_ref().map_or(0, Vec::len);
+        let n_documents = batch.upserts().len()
+            + batch.patches().len()
+            + batch.deletes().len()
+            + batch.operations().map_or(0, <[_]>::len);
         check_batch(self.quotas(), n_documents as u64)?;
         batch.author = self.author();
         batch.unfilters_long_text =

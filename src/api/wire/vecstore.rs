@@ -20,9 +20,10 @@ use crate::query::reply::{Dist, QueryResponse, SubqueryResult};
 use crate::query::request::QueryRequest;
 use crate::runtime::Meter;
 use crate::types::NamespaceName;
-use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
+use crate::types::document::{Document, RawValue};
 use crate::types::limits::QUERY_LIMIT_MAX;
 use crate::types::operation::{DocumentOperation, OperationKind};
+use crate::types::write::{WriteBatch, WriteOutcome};
 
 pub use super::write::builder::VECTOR;
 

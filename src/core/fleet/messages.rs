@@ -18,8 +18,8 @@ use crate::filter::parse_condition;
 use crate::lsm::entry::Id16;
 use crate::lsm::tree_build::{TaskOutput, TreeTask};
 use crate::types::condition::Condition;
-use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::filter::Filter;
+use crate::types::write::{WriteBatch, WriteOrigin, WriteOutcome};
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
 
 /// Room for a message with a query vector, so that its buffer seldom grows.
@@ -142,24 +142,29 @@ impl PortableCondition {
 }
 
 impl PortableBatch {
-    /// Wraps a batch; `None` if a condition is an embedder's code.
+    /// Wraps a batch; `None` if a condition is an embedder's code, or the texts of a backfill.
     pub fn new(batch: &Arc<WriteBatch>) -> Option<Self> {
+        if matches!(batch.origin, WriteOrigin::Backfill(_)) {
+            return None;
+        }
+        let changes = batch.documents();
         Some(Self {
             batch: Arc::clone(batch),
-            upsert_condition: PortableCondition::new(batch.upsert_condition.as_ref())?,
-            patch_condition: PortableCondition::new(batch.patch_condition.as_ref())?,
-            delete_condition: PortableCondition::new(batch.delete_condition.as_ref())?,
+            upsert_condition: PortableCondition::new(changes.upsert_condition.as_ref())?,
+            patch_condition: PortableCondition::new(changes.patch_condition.as_ref())?,
+            delete_condition: PortableCondition::new(changes.delete_condition.as_ref())?,
         })
     }
 
     /// Returns the batch. Errors: as for a condition in a request.
     pub fn into_batch(self) -> Result<WriteBatch> {
-        Ok(WriteBatch {
-            upsert_condition: self.upsert_condition.parse()?,
-            patch_condition: self.patch_condition.parse()?,
-            delete_condition: self.delete_condition.parse()?,
-            ..Arc::unwrap_or_clone(self.batch)
-        })
+        let mut batch = Arc::unwrap_or_clone(self.batch);
+        if let Some(changes) = batch.documents_mut() {
+            changes.upsert_condition = self.upsert_condition.parse()?;
+            changes.patch_condition = self.patch_condition.parse()?;
+            changes.delete_condition = self.delete_condition.parse()?;
+        }
+        Ok(batch)
     }
 }
 
@@ -219,10 +224,18 @@ fn decoding_error(error: serde::de::value::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::de::IgnoredAny;
+    use serde_json::json;
+
     use super::*;
-    use crate::types::document::{AttributeSpec, SchemaSpec};
-    use crate::types::embedding::{EmbedChange, EmbedSpec};
+    use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
+    use crate::types::embedding::{BackfillTexts, EmbedChange, EmbedSpec};
     use crate::types::multi_vector::MultiVector;
+    use crate::types::operation::{DocumentOperation, OperationKind};
+    use crate::types::system::Purge;
+    use crate::types::write::{CreateMode, DocumentChanges, WriteChanges};
     use crate::types::{AttributeType, DistanceMetric, ScalarType};
 
     #[test]
@@ -248,16 +261,98 @@ mod tests {
         };
         let specs =
             [None, Some(false), Some(true)].map(|is_on| (format!("{is_on:?}"), spec(is_on)));
-        let batch = Arc::new(WriteBatch {
-            schema: Some(SchemaSpec {
-                attributes: specs.into(),
-                ..SchemaSpec::default()
-            }),
-            ..WriteBatch::default()
-        });
+        let batch = Arc::new(WriteBatch::default().with_schema(SchemaSpec {
+            attributes: specs.into(),
+            ..SchemaSpec::default()
+        }));
         let sent = PortableBatch::new(&batch).expect("no conditions");
         let bytes = encode(&sent).expect("an encoding");
         let received: PortableBatch = decode(&bytes).expect("a batch");
         assert_eq!(received.into_batch().expect("a batch").schema, batch.schema);
+    }
+
+    #[test]
+    fn forwarded_write_keeps_its_changes_conditions_origin_and_create_mode() {
+        let document = Document {
+            id: RawValue::Int(1),
+            attributes: Vec::new(),
+        };
+        // An empty list must not arrive as an absent one.
+        let mut changes = DocumentChanges {
+            upserts: Some(vec![document.clone()]),
+            deletes: Some(Vec::new()),
+            ..DocumentChanges::default()
+        };
+        changes.set_condition(Filter::And(Vec::new()).into());
+        let operation = DocumentOperation {
+            kind: OperationKind::Restore,
+            document,
+        };
+        for (changes, origin, create_mode) in [
+            (
+                WriteChanges::Documents(changes),
+                WriteOrigin::Rewrite,
+                CreateMode::Never,
+            ),
+            (
+                WriteChanges::Operations(vec![operation]),
+                WriteOrigin::Request,
+                CreateMode::IfMissing,
+            ),
+            (
+                WriteChanges::Purge(Purge::SoftDeleted),
+                WriteOrigin::Request,
+                CreateMode::WithDocuments,
+            ),
+            (
+                WriteChanges::default(),
+                WriteOrigin::Cast,
+                CreateMode::Exclusive,
+            ),
+        ] {
+            let batch = Arc::new(WriteBatch {
+                origin,
+                create_mode,
+                ..WriteBatch::new(changes)
+            });
+            let sent = PortableBatch::new(&batch).expect("fixed conditions");
+            let bytes = encode(&sent).expect("an encoding");
+            let received: PortableBatch = decode(&bytes).expect("a batch");
+            let received = received.into_batch().expect("a batch");
+            assert_eq!(format!("{received:?}"), format!("{batch:?}"));
+        }
+    }
+
+    #[test]
+    fn backfill_is_not_forwarded() {
+        let texts = BackfillTexts {
+            attribute: "vector".to_owned(),
+            texts: Default::default(),
+        };
+        let batch = WriteBatch {
+            origin: WriteOrigin::Backfill(Arc::new(texts)),
+            ..WriteBatch::default()
+        };
+        assert!(PortableBatch::new(&Arc::new(batch)).is_none());
+    }
+
+    /// Servers that send a batch as a flat list of fields may share the bucket. They need these fields, and refuse unknown ones.
+    #[test]
+    fn flat_batch_and_typed_batch_are_never_read_as_each_other() {
+        let flat_batch = json!({
+            "upserts": [], "has_upserts": false, "patches": [], "has_patches": false, "deletes": [{"Int": 1}], "has_deletes": true,
+            "delete_by_filter": null, "patch_by_filter": null, "operations": null, "purge": null, "ttl_seconds": null,
+            "is_derived": false, "schema": null, "casts_lists": false, "distance_metric": null, "default_metric": null,
+            "create_namespace": null, "must_be_first": false, "indexes_new_text": false, "num_shards": null,
+            "return_affected_ids": false, "bytes": 0, "author": null,
+        });
+        let bytes = encode(&flat_batch).expect("an encoding");
+        let error = decode::<WriteBatch>(&bytes).expect_err("another form");
+        assert!(error.to_string().contains("unknown field"), "{error}");
+
+        let bytes = encode(&WriteBatch::delete(vec![RawValue::Int(1)])).expect("an encoding");
+        let fields: BTreeMap<String, IgnoredAny> = decode(&bytes).expect("a map");
+        assert!(fields.contains_key("changes") && flat_batch.get("changes").is_none());
+        assert!(!fields.contains_key("upserts"));
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lsm::entry::Id16;
 use crate::types::WalSeq;
-use crate::types::document::WriteOutcome;
+use crate::types::write::WriteOutcome;
 
 /// A committer's request to put forwarded writes into a slot. All slots that it tried for them before are lost.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -5,9 +5,9 @@ use super::handle::Namespace;
 use super::validate::check_range;
 use super::write::Write;
 use crate::error::Result;
-use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::limits;
 use crate::types::operation::{DocumentOperation, OperationKind};
+use crate::types::write::{WriteBatch, WriteChanges, WriteOutcome};
 
 /// A step of [`Namespace::batch`].
 #[derive(Debug, Clone)]
@@ -68,7 +68,7 @@ impl Namespace {
         )?;
         let batch = WriteBatch {
             bytes,
-            operations: Some(operations),
+            changes: WriteChanges::Operations(operations),
             ..Write::new().into_batch()?
         };
         engine.write(&name, batch, None).await

@@ -14,8 +14,8 @@ use crate::error::{Error, Result};
 use crate::node::{Node, Parts};
 use crate::query::request;
 use crate::types::NamespaceName;
-use crate::types::document::WriteOutcome;
 use crate::types::limits::NAMESPACE_NAME_BYTES_MAX;
+use crate::types::write::WriteOutcome;
 
 /// Namespaces per listing request.
 const NAMES_PER_PAGE: usize = 500;

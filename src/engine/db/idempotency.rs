@@ -10,8 +10,9 @@ use super::validate::check_range;
 use crate::engine::IdempotencyKey;
 use crate::error::Result;
 use crate::types::digest::shorten;
-use crate::types::document::{AttributeSpec, RawValue, SchemaSpec, WriteBatch};
+use crate::types::document::{AttributeSpec, RawValue, SchemaSpec};
 use crate::types::limits::IDEMPOTENCY_KEY_BYTES;
+use crate::types::write::WriteBatch;
 
 /// Hashes a key, as the server does, and the write that it came with. Errors: `InvalidRequest` for the key's length.
 pub(super) fn digests(key: &str, batch: &WriteBatch) -> Result<IdempotencyKey> {
@@ -96,31 +97,36 @@ struct ContentHasher(Sha256);
 
 impl ContentHasher {
     fn add_batch(&mut self, batch: &WriteBatch) {
-        for documents in [&batch.upserts, &batch.patches] {
+        let changes = batch.documents();
+        for documents in [batch.upserts(), batch.patches()] {
             self.add_length(documents.len());
             for document in documents {
                 self.add_value(&document.id);
                 self.add_entries(&document.attributes);
             }
         }
-        self.add_values(&batch.deletes);
-        let patch = batch.patch_by_filter.as_ref();
+        self.add_values(batch.deletes());
+        let patch = changes.patch_by_filter.as_ref();
         self.add_entries(patch.map_or(&[][..], |patch| &patch.attributes[..]));
         // The small parts go by their `Debug` form. A change of that form would refuse retries across an upgrade, so a test pins
         // some digests.
         let selection = (
-            &batch.delete_by_filter,
+            &changes.delete_by_filter,
             patch.map(|patch| (&patch.filter, patch.allow_partial)),
-            &batch.upsert_condition,
-            &batch.patch_condition,
-            &batch.delete_condition,
+            &changes.upsert_condition,
+            &changes.patch_condition,
+            &changes.delete_condition,
         );
         let options = (
-            [batch.has_upserts, batch.has_patches, batch.has_deletes],
+            [
+                changes.upserts.is_some(),
+                changes.patches.is_some(),
+                changes.deletes.is_some(),
+            ],
             batch.schema.as_ref().map(SchemaText),
             batch.distance_metric,
             batch.ttl_seconds,
-            batch.create_namespace,
+            batch.create_mode.flag(),
             batch.return_affected_ids,
         );
         self.add_text(&format!("{selection:?}{options:?}"));

@@ -11,8 +11,11 @@ use crate::engine::IdempotencyKey;
 use crate::error::{Error, Fact, Result};
 use crate::filter::parse_condition;
 use crate::types::condition::Condition;
-use crate::types::document::{DeleteByFilter, PatchByFilter, RawValue, WriteBatch};
+use crate::types::document::RawValue;
 use crate::types::schema::validate_attribute_name;
+use crate::types::write::{
+    CreateMode, DeleteByFilter, DocumentChanges, PatchByFilter, WriteBatch, WriteChanges,
+};
 use crate::types::{AttributeType, DistanceMetric, IdKind, limits};
 
 const JSON_DEPTH_MAX: usize = 128;
@@ -26,6 +29,8 @@ type Patch = Vec<(Arc<str>, RawValue)>;
 #[derive(Debug, Clone, Default)]
 #[must_use]
 pub struct Write {
+    changes: DocumentChanges,
+    /// The schema and the options.
     batch: WriteBatch,
     delete_by_filter: Option<Filter>,
     patches_by_filter: Vec<(Filter, Patch)>,
@@ -43,25 +48,25 @@ impl Write {
 
     /// Inserts documents, or replaces them in full.
     pub fn upsert(mut self, documents: impl IntoIterator<Item: Into<Document>>) -> Self {
-        self.batch.has_upserts = true;
         let documents = documents.into_iter().map(|document| document.into().0);
-        self.batch.upserts.extend(documents);
+        self.changes
+            .upserts
+            .get_or_insert_default()
+            .extend(documents);
         self
     }
 
     /// Sets attributes other than vectors on existing documents. Unknown ids are ignored.
     pub fn patch(mut self, patches: impl IntoIterator<Item: Into<Document>>) -> Self {
-        self.batch.has_patches = true;
         let patches = patches.into_iter().map(|patch| patch.into().0);
-        self.batch.patches.extend(patches);
+        self.changes.patches.get_or_insert_default().extend(patches);
         self
     }
 
     /// Deletes documents by id.
     pub fn delete(mut self, ids: impl IntoIterator<Item: Into<Literal>>) -> Self {
-        self.batch.has_deletes = true;
         let ids = ids.into_iter().map(|id| id.into().0);
-        self.batch.deletes.extend(ids);
+        self.changes.deletes.get_or_insert_default().extend(ids);
         self
     }
 
@@ -114,7 +119,7 @@ impl Write {
 
     /// Creates the namespace if it is missing, even without documents.
     pub fn create_namespace(mut self, ids: IdKind) -> Self {
-        self.batch.create_namespace = Some(true);
+        self.batch.create_mode = CreateMode::IfMissing;
         self.batch.schema.get_or_insert_default().id_kind = Some(ids);
         self
     }
@@ -168,10 +173,9 @@ impl Write {
     }
 
     pub(super) fn into_batch(self) -> Result<WriteBatch> {
-        let mut batch = self.batch;
-        batch.default_metric = Some(DistanceMetric::Cosine);
+        let mut changes = self.changes;
         if let Some(filter) = self.delete_by_filter {
-            batch.delete_by_filter = Some(DeleteByFilter {
+            changes.delete_by_filter = Some(DeleteByFilter {
                 filter: filter.into_tree()?,
                 allow_partial: self.allows_partial,
             });
@@ -182,7 +186,7 @@ impl Write {
                 attributes,
                 allow_partial: self.allows_partial,
             };
-            if batch.patch_by_filter.replace(patch).is_some() {
+            if changes.patch_by_filter.replace(patch).is_some() {
                 return Err(Error::invalid("a write has at most one `patch_by_filter`"));
             }
         }
@@ -197,15 +201,18 @@ impl Write {
             }
         };
         if let Some(condition) = condition {
-            if !(batch.has_upserts || batch.has_patches || batch.has_deletes) {
+            if changes.upserts.is_none() && changes.patches.is_none() && changes.deletes.is_none() {
                 return Err(Error::invalid(
                     "`only_if` needs `upsert`, `patch` or `delete`",
                 ));
             }
-            batch.upsert_condition = batch.has_upserts.then(|| condition.clone());
-            batch.patch_condition = batch.has_patches.then(|| condition.clone());
-            batch.delete_condition = batch.has_deletes.then_some(condition);
+            changes.set_condition(condition);
         }
+        let mut batch = WriteBatch {
+            changes: WriteChanges::Documents(changes),
+            default_metric: Some(DistanceMetric::Cosine),
+            ..self.batch
+        };
         check_ids(&batch)?;
         check_dimensions(&batch)?;
         check_drops(&batch)?;
@@ -240,7 +247,7 @@ fn parse_json_condition(json: &serde_json::Value) -> Result<Condition> {
 }
 
 fn check_ids(batch: &WriteBatch) -> Result<()> {
-    for (operation, documents) in [("upsert", &batch.upserts), ("patch", &batch.patches)] {
+    for (operation, documents) in [("upsert", batch.upserts()), ("patch", batch.patches())] {
         if let Some(row) = documents
             .iter()
             .position(|document| document.id == RawValue::Null)
@@ -285,12 +292,13 @@ fn check_drops(batch: &WriteBatch) -> Result<()> {
 /// Estimates the size of a write, which must fit one log slot.
 fn checked_bytes(batch: &WriteBatch) -> Result<usize> {
     let documents = batch
-        .upserts
+        .upserts()
         .iter()
-        .chain(&batch.patches)
+        .chain(batch.patches())
         .map(document_bytes);
-    let ids = batch.deletes.iter().map(value_bytes);
+    let ids = batch.deletes().iter().map(value_bytes);
     let patch = batch
+        .documents()
         .patch_by_filter
         .iter()
         .map(|patch| entries_bytes(&patch.attributes));

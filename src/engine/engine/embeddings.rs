@@ -10,8 +10,9 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::State;
 use crate::query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison};
 use crate::query::request::{Embed, Query, QueryRequest, RankBy, Subquery};
-use crate::types::document::{AttributeSpec, SchemaSpec, WriteBatch};
+use crate::types::document::{AttributeSpec, SchemaSpec};
 use crate::types::embedding::{Backfill, EmbedChange, EmbedSpec, Embedding, EmbeddingUpdate};
+use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, NamespaceName, NamespaceSchema, ScalarType};
 use crate::{maintain, read};
 
@@ -67,10 +68,7 @@ fn change_batch(source: &str, change: EmbedChange) -> WriteBatch {
         attributes: BTreeMap::from([(source.to_owned(), text)]),
         ..SchemaSpec::default()
     };
-    WriteBatch {
-        schema: Some(spec),
-        ..WriteBatch::default()
-    }
+    WriteBatch::default().with_schema(spec)
 }
 
 /// The write that changes the embedding of `target`. Errors: `NotFound`.

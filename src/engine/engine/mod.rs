@@ -29,7 +29,8 @@ use crate::maintain;
 use crate::namespace::NodeState;
 use crate::read;
 use crate::store::Bucket;
-use crate::types::document::{SchemaSpec, WriteBatch, WriteOutcome};
+use crate::types::document::SchemaSpec;
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::types::{Clock, Entropy, NamespaceName, NamespaceSchema};
 use crate::write::{Committer, PaidVectors};
 
@@ -267,10 +268,7 @@ impl Engine {
         name: &NamespaceName,
         spec: SchemaSpec,
     ) -> Result<Arc<NamespaceSchema>> {
-        let batch = WriteBatch {
-            schema: Some(spec),
-            ..WriteBatch::default()
-        };
+        let batch = WriteBatch::default().with_schema(spec);
         self.write(name, batch, None).await?;
         Ok(self.describe(name).await.map_err(after_commit)?.schema)
     }

@@ -12,8 +12,8 @@ use crate::error::{Error, Result};
 use crate::lsm::entry::Id16;
 use crate::peers::Peer;
 use crate::telemetry::Span;
-use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::lock::Mutex;
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::types::{DocId, limits};
 
 /// Hashes of a request's `Idempotency-Key` and of its body.

@@ -12,8 +12,8 @@ use crate::engine::BulkLoad;
 use crate::error::{Code, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::store::fault::Point;
-use crate::types::document::WriteOutcome;
 use crate::types::settings::SettingsChange;
+use crate::types::write::WriteOutcome;
 
 /// An engine that logs the first batch of 200 rows, and then fills a run with 200 to 300 rows.
 fn loader(bucket: Arc<dyn Bucket>, seed: u64) -> Engine {
@@ -210,9 +210,9 @@ async fn bulk_run_that_falls_back_to_the_log_keeps_values_of_every_type() {
                 "yes": true, "int": i64::MIN, "float": 1e-300, "empty": [], "tags": (n % 2 == 0).then_some(["x"]),
             })
         };
-        let batches = [0..100, 100..110].map(|ids| WriteBatch {
-            schema: Some(types.clone()),
-            ..upsert_json(&ids.map(row).collect(), Some(DistanceMetric::Cosine))
+        let batches = [0..100, 100..110].map(|ids| {
+            upsert_json(&ids.map(row).collect(), Some(DistanceMetric::Cosine))
+                .with_schema(types.clone())
         });
         let (cold, loaded) = interrupted(&batches, async |_, other| {
             other

@@ -28,10 +28,8 @@ fn vector(id: u64, version: u64) -> Vec<i64> {
 pub(super) fn batch(ids: std::ops::Range<u64>, version: u64) -> WriteBatch {
     let rows = ids.map(|id| json!({"id": id, "year": id % 100, "vector": vector(id, version)}));
     let kind = format!("[{DIMS}]f32");
-    WriteBatch {
-        schema: Some(schema(&[("vector", &kind)])),
-        ..upsert_json(&rows.collect(), Some(DistanceMetric::EuclideanSquared))
-    }
+    upsert_json(&rows.collect(), Some(DistanceMetric::EuclideanSquared))
+        .with_schema(schema(&[("vector", &kind)]))
 }
 
 fn numbers(values: impl IntoIterator<Item = f64>) -> RawValue {
@@ -354,13 +352,9 @@ async fn search_of_a_multi_cluster_segment_meets_the_recall_target() {
                 (Arc::from("year"), RawValue::Int((id % 40) as i64)),
             ],
         });
-        let batch = WriteBatch {
-            upserts: documents.collect(),
-            has_upserts: true,
-            distance_metric: Some(DistanceMetric::EuclideanSquared),
-            schema: Some(schema(&[("vector", &format!("[{DIMS}]f32"))])),
-            ..WriteBatch::default()
-        };
+        let batch = WriteBatch::upsert(documents.collect())
+            .with_schema(schema(&[("vector", &format!("[{DIMS}]f32"))]))
+            .with_metric(DistanceMetric::EuclideanSquared);
         tools::write(&engine, batch).await;
     }
     tools::flush(&engine).await;

@@ -159,7 +159,7 @@ async fn write_condition_sees_flushed_documents() {
     let cold = engine_on(bucket, 2);
     let conditional = |rows: [(i64, i64); 2]| {
         let mut batch = upsert(rows);
-        batch.upsert_condition = Some(
+        changes_of(&mut batch).upsert_condition = Some(
             Filter::Compare {
                 attribute: "year".to_owned(),
                 op: CompareOp::Lt,
@@ -201,7 +201,7 @@ async fn write_condition_after_a_reopen_sees_documents_flushed_meanwhile() {
     let open = stale.catalog.find(&name()).await.expect("an answer");
     open.expect("it is open").lock_log().await.discard();
     let mut batch = upsert([(1, 5), (2, 6)]);
-    batch.upsert_condition = Some(
+    changes_of(&mut batch).upsert_condition = Some(
         Filter::Compare {
             attribute: "year".to_owned(),
             op: CompareOp::Lt,

@@ -16,7 +16,8 @@ use crate::runtime::{ComputePool, ManualClock, SeededEntropy};
 use crate::store::Bucket;
 use crate::store::object::ObjectBucket;
 use crate::telemetry::Metrics;
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::WriteBatch;
 use crate::types::{Clock, Entropy, NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 fn clock() -> Arc<dyn Clock> {
@@ -36,11 +37,7 @@ fn upsert(ids: std::ops::Range<i64>) -> WriteBatch {
         id: RawValue::Int(id),
         attributes: vec![(Arc::from("year"), RawValue::Int(id))],
     };
-    WriteBatch {
-        upserts: ids.map(document).collect(),
-        has_upserts: true,
-        ..WriteBatch::default()
-    }
+    WriteBatch::upsert(ids.map(document).collect())
 }
 
 fn flushed_world(bucket: &Arc<dyn Bucket>) -> World {

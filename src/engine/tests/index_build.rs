@@ -9,7 +9,7 @@ use crate::index::IndexCoverage;
 use crate::query::request::{Aggregate, Fold, GroupBy, Paging, QueryRequest, Subquery};
 use crate::runtime::clock::sleep_ms;
 use crate::store::fault::Point;
-use crate::types::document::{AttributeSpec, DeleteByFilter, SchemaSpec};
+use crate::types::document::{AttributeSpec, SchemaSpec};
 use crate::types::{AttributeType, ScalarType, limits};
 
 /// Longer than any background step takes.
@@ -377,24 +377,13 @@ async fn unindexed_scan_over_the_row_limit_is_refused_until_the_index_is_built()
         attributes: vec![(Arc::from("year"), RawValue::Int(id % 5))],
     };
     for ids in [0..most + 1, most + 1..most + 11] {
-        let batch = WriteBatch {
-            upserts: ids.map(document).collect(),
-            has_upserts: true,
-            schema: Some(years(false)),
-            ..WriteBatch::default()
-        };
+        let batch = WriteBatch::upsert(ids.map(document).collect()).with_schema(years(false));
         write(&engine, batch).await;
         flush(&engine).await;
     }
     let turn = engine.shared.index_builds.acquire().await;
     make_filterable(&engine).await;
-    let by_filter = || WriteBatch {
-        delete_by_filter: Some(DeleteByFilter {
-            filter: from(4).filter.expect("a filter"),
-            allow_partial: true,
-        }),
-        ..WriteBatch::default()
-    };
+    let by_filter = || delete_matches(from(4).filter.expect("a filter"), true);
     let few = |query| Query { limit: 3, ..query };
     let asked = async |engine: &Engine| {
         vec![

@@ -25,10 +25,8 @@ pub(super) fn documents(rows: &Json) -> Vec<Document> {
 /// An upsert of documents under a metric.
 pub(super) fn upsert_json(rows: &Json, metric: Option<DistanceMetric>) -> WriteBatch {
     WriteBatch {
-        upserts: documents(rows),
-        has_upserts: true,
         distance_metric: metric,
-        ..WriteBatch::default()
+        ..WriteBatch::upsert(documents(rows))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 
+use self::tools::{changes_of, delete_matches, only_if};
 use crate::engine::{Compaction, Engine, EngineOptions, IdempotencyKey, World};
 use crate::error::{Code, ErrorKind};
 use crate::format::path;
@@ -16,8 +17,9 @@ use crate::store::count::{CountingLayer, StoreCounts};
 use crate::store::fault::{CreateFault, FaultLayer, FaultRates};
 use crate::store::object::ObjectBucket;
 use crate::telemetry::Metrics;
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
 use crate::types::filter::{CompareOp, Filter};
+use crate::types::write::WriteBatch;
 use crate::types::{DistanceMetric, DocId, NamespaceName, Timestamp, Value};
 
 mod bulk;
@@ -111,20 +113,11 @@ fn upsert(rows: impl IntoIterator<Item = (i64, i64)>) -> WriteBatch {
             ],
         })
         .collect();
-    WriteBatch {
-        upserts,
-        has_upserts: true,
-        distance_metric: Some(DistanceMetric::EuclideanSquared),
-        ..WriteBatch::default()
-    }
+    WriteBatch::upsert(upserts).with_metric(DistanceMetric::EuclideanSquared)
 }
 
 fn delete(ids: &[i64]) -> WriteBatch {
-    WriteBatch {
-        deletes: ids.iter().map(|id| RawValue::Int(*id)).collect(),
-        has_deletes: true,
-        ..WriteBatch::default()
-    }
+    WriteBatch::delete(ids.iter().map(|id| RawValue::Int(*id)).collect())
 }
 
 fn all() -> Query {
@@ -241,7 +234,7 @@ async fn only_one_of_several_insert_only_writes_of_an_id_applies() {
         let engine = if year % 2 == 0 { a.clone() } else { b.clone() };
         async move {
             let mut batch = upsert([(7, year)]);
-            batch.upsert_condition = Some(
+            changes_of(&mut batch).upsert_condition = Some(
                 Filter::Compare {
                     attribute: "id".to_owned(),
                     op: CompareOp::Eq,

@@ -241,7 +241,7 @@ async fn vector_search_finds_the_nearest_rows_across_all_tail_chunks() {
     for start in (0..ROWS).step_by(2_000) {
         let rows = (start..start + 2_000).map(|id| (id, 7));
         let mut batch = upsert(rows);
-        for (id, row) in (start..).zip(&mut batch.upserts) {
+        for (id, row) in (start..).zip(batch.upserts_mut().expect("upserts")) {
             row.attributes[1].1 = RawValue::Numbers {
                 values: vec![(id % (ROWS / 4)) as f64, 0.0],
                 integers: true,
@@ -345,10 +345,7 @@ async fn positive_and_negative_zero_form_one_group() {
         {"id": 2, "f": -0.0, "l": [0.0]},
         {"id": 3, "f": -0.0, "l": [-0.0]},
     ]);
-    let batch = WriteBatch {
-        schema: Some(schema(&[("f", "float"), ("l", "[]float")])),
-        ..upsert_json(&rows, None)
-    };
+    let batch = upsert_json(&rows, None).with_schema(schema(&[("f", "float"), ("l", "[]float")]));
     engine.write(&name(), batch, None).await.expect("a commit");
     for place in ["tail", "segment"] {
         for (attribute, each) in [("f", false), ("l", true)] {

@@ -14,7 +14,6 @@ use crate::format::segment::SUM_BLOCK_BYTES;
 use crate::query::request::{Aggregate, Fold, GroupBy, QueryRequest, ScoreExpr, Subquery};
 use crate::runtime::clock::sleep_ms;
 use crate::store::fault::Point;
-use crate::types::document::DeleteByFilter;
 
 /// Rows of the first segment: its ids take more than a block of the file, and its vectors are enough for an index.
 const ROWS: i64 = 8_000;
@@ -46,13 +45,9 @@ fn batch(ids: Range<i64>) -> WriteBatch {
     for attribute in spec.attributes.values_mut() {
         attribute.sparse_knn = matches!(attribute.kind, crate::types::AttributeType::Sparse);
     }
-    WriteBatch {
-        upserts: documents(&rows.collect()),
-        has_upserts: true,
-        distance_metric: Some(DistanceMetric::EuclideanSquared),
-        schema: Some(spec),
-        ..WriteBatch::default()
-    }
+    WriteBatch::upsert(documents(&rows.collect()))
+        .with_schema(spec)
+        .with_metric(DistanceMetric::EuclideanSquared)
 }
 
 /// Two segments and a tail that rewrites and deletes a few of the first rows of the first.
@@ -288,13 +283,8 @@ async fn missing_or_truncated_index_is_rebuilt_after_a_write_detects_it() {
         }
         let (engine, _) = engine_at(&bucket, 3);
         // A by-filter write hits the corruption before any query.
-        let by_filter = WriteBatch {
-            delete_by_filter: Some(DeleteByFilter {
-                filter: crate::filter::parse(&json!(["year", "Eq", -1])).expect("a filter"),
-                allow_partial: false,
-            }),
-            ..WriteBatch::default()
-        };
+        let filter = crate::filter::parse(&json!(["year", "Eq", -1])).expect("a filter");
+        let by_filter = delete_matches(filter, false);
         let refused = engine.write(&name(), by_filter, None).await;
         let error = refused.expect_err("it cannot tell");
         assert_eq!(error.code(), Code::DataCorrupt, "{cut:?}: {error}");

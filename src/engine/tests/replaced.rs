@@ -195,7 +195,7 @@ async fn describe_and_conditional_write_survive_a_replaced_bitmap() {
         }
     };
     let mut batch = upsert([(4, 9_999), (6, 9_999)]);
-    batch.upsert_condition = Some(
+    changes_of(&mut batch).upsert_condition = Some(
         Filter::Compare {
             attribute: "year".to_owned(),
             op: CompareOp::Lt,

@@ -152,16 +152,15 @@ async fn write_condition_sees_documents_in_segments() {
     let bucket = memory();
     drop(flushed(&bucket).await);
     let engine = engine_on(bucket, 2);
-    let newer = |year: i64| WriteBatch {
-        upsert_condition: Some(
+    let newer = |year: i64| {
+        only_if(
             Filter::Compare {
                 attribute: "year".to_owned(),
                 op: CompareOp::Lt,
                 value: RawValue::Int(1_905),
-            }
-            .into(),
-        ),
-        ..upsert((0..10).map(|id| (id, year + id)))
+            },
+            upsert((0..10).map(|id| (id, year + id))),
+        )
     };
     let written = engine
         .write(&name(), newer(2_000), None)

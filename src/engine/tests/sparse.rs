@@ -41,12 +41,7 @@ fn batch(ids: std::ops::Range<u64>, entries: u64, dims: u64) -> WriteBatch {
     for attribute in spec.attributes.values_mut() {
         attribute.sparse_knn = true;
     }
-    WriteBatch {
-        upserts: ids.map(document).collect(),
-        has_upserts: true,
-        schema: Some(spec),
-        ..WriteBatch::default()
-    }
+    WriteBatch::upsert(ids.map(document).collect()).with_schema(spec)
 }
 
 fn by_words(attribute: &str, words: &[(&str, f64)], limit: usize) -> Query {

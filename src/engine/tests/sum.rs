@@ -39,10 +39,7 @@ fn batch(rows: Vec<Json>) -> WriteBatch {
     for attribute in spec.attributes.values_mut() {
         attribute.sparse_knn = attribute.kind == crate::types::AttributeType::Sparse;
     }
-    WriteBatch {
-        schema: Some(spec),
-        ..upsert_json(&Json::Array(rows), Some(DistanceMetric::EuclideanSquared))
-    }
+    upsert_json(&Json::Array(rows), Some(DistanceMetric::EuclideanSquared)).with_schema(spec)
 }
 
 #[tokio::test]

@@ -26,10 +26,7 @@ fn vector(seed: u64) -> Vec<f64> {
 
 async fn write(engine: &Engine, kind: &str, metric: DistanceMetric, ids: Range<u64>) {
     let rows = ids.map(|id| json!({"id": id, "year": id, "vector": vector(id)}));
-    let batch = WriteBatch {
-        schema: Some(schema(&[("vector", kind)])),
-        ..upsert_json(&rows.collect(), Some(metric))
-    };
+    let batch = upsert_json(&rows.collect(), Some(metric)).with_schema(schema(&[("vector", kind)]));
     engine.write(&name(), batch, None).await.expect("a commit");
 }
 

@@ -32,11 +32,7 @@ fn texts(texts: &[(u64, &str)]) -> WriteBatch {
         id: RawValue::Int(*id as i64),
         attributes: vec![("text".into(), RawValue::String((*text).into()))],
     };
-    WriteBatch {
-        upserts: texts.iter().map(document).collect(),
-        has_upserts: true,
-        ..WriteBatch::default()
-    }
+    WriteBatch::upsert(texts.iter().map(document).collect())
 }
 
 /// Ids and scores of the rows that "run" finds.

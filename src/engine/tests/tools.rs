@@ -9,8 +9,10 @@ use crate::namespace::{Namespace, View};
 use crate::query::request::{Consistency, OrderKey, Query, RankBy};
 use crate::runtime::{ManualClock, SeededEntropy};
 use crate::store::Bucket;
-use crate::types::document::{RawValue, WriteBatch};
+use crate::types::condition::Condition;
+use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter};
+use crate::types::write::{DeleteByFilter, DocumentChanges, WriteBatch};
 use crate::types::{Timestamp, WalSeq};
 
 /// Writes a batch and returns its seq.
@@ -88,4 +90,24 @@ pub(super) async fn copied(bucket: &Arc<dyn Bucket>) -> Arc<dyn Bucket> {
         copy.put(&listed.key, bytes).await.expect("a put");
     }
     copy
+}
+
+pub(super) fn changes_of(batch: &mut WriteBatch) -> &mut DocumentChanges {
+    batch.documents_mut().expect("changes by id or by filter")
+}
+
+/// Puts a condition on the changes by id.
+pub(super) fn only_if(condition: impl Into<Condition>, mut batch: WriteBatch) -> WriteBatch {
+    changes_of(&mut batch).set_condition(condition.into());
+    batch
+}
+
+pub(super) fn delete_matches(filter: Filter, allow_partial: bool) -> WriteBatch {
+    WriteBatch::from(DocumentChanges {
+        delete_by_filter: Some(DeleteByFilter {
+            filter,
+            allow_partial,
+        }),
+        ..DocumentChanges::default()
+    })
 }

@@ -55,11 +55,7 @@ fn rows(rows: serde_json::Value) -> WriteBatch {
 }
 
 fn patches(rows: serde_json::Value) -> WriteBatch {
-    WriteBatch {
-        patches: documents(&rows),
-        has_patches: true,
-        ..WriteBatch::default()
-    }
+    WriteBatch::patch(documents(&rows))
 }
 
 fn drops(name: &str) -> SchemaSpec {
@@ -70,10 +66,7 @@ fn drops(name: &str) -> SchemaSpec {
 }
 
 fn with_schema(spec: SchemaSpec, batch: WriteBatch) -> WriteBatch {
-    WriteBatch {
-        schema: Some(spec),
-        ..batch
-    }
+    batch.with_schema(spec)
 }
 
 fn missing(attribute: &str) -> Query {

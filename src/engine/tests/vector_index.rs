@@ -88,10 +88,8 @@ fn document(id: u64) -> Json {
 }
 
 fn typed_batch(documents: &Json, element: &str, metric: DistanceMetric) -> WriteBatch {
-    WriteBatch {
-        schema: Some(schema(&[("vector", &format!("[{DIMS}]{element}"))])),
-        ..upsert_json(documents, Some(metric))
-    }
+    upsert_json(documents, Some(metric))
+        .with_schema(schema(&[("vector", &format!("[{DIMS}]{element}"))]))
 }
 
 fn batch(documents: &Json) -> WriteBatch {

@@ -54,10 +54,8 @@ fn batch(ids: impl Iterator<Item = u64>) -> WriteBatch {
         }
         row
     });
-    WriteBatch {
-        schema: Some(schema(&VECTORS.map(|(name, _, kind)| (name, kind)))),
-        ..upsert_json(&rows.collect(), Some(DistanceMetric::EuclideanSquared))
-    }
+    upsert_json(&rows.collect(), Some(DistanceMetric::EuclideanSquared))
+        .with_schema(schema(&VECTORS.map(|(name, _, kind)| (name, kind))))
 }
 
 fn nearest(attribute: &str, query: &[f32], exact: bool) -> Query {
@@ -215,10 +213,8 @@ async fn too_many_vector_attributes_are_refused() {
         for name in &names {
             row[name] = json!([0.5]);
         }
-        let write = WriteBatch {
-            schema: Some(schema(&types)),
-            ..upsert_json(&json!([row]), Some(DistanceMetric::Cosine))
-        };
+        let write =
+            upsert_json(&json!([row]), Some(DistanceMetric::Cosine)).with_schema(schema(&types));
         let written = engine.write(&name(), write, None).await;
         assert_eq!(written.is_ok(), fits, "{n_vectors}: {written:?}");
     }
@@ -230,10 +226,8 @@ async fn stored_vectors_are_rounded_but_query_vectors_are_not() {
     let engine = engine_on(Arc::clone(&bucket), 1);
     // Between 1 and the next f16, 1 + 2^-10, and a little above the middle.
     let rows = json!([{"id": 1, "v": [1.0]}, {"id": 2, "v": [1.000_5]}]);
-    let write = WriteBatch {
-        schema: Some(schema(&[("v", "[1]f16")])),
-        ..upsert_json(&rows, Some(DistanceMetric::EuclideanSquared))
-    };
+    let write = upsert_json(&rows, Some(DistanceMetric::EuclideanSquared))
+        .with_schema(schema(&[("v", "[1]f16")]));
     engine.write(&name(), write, None).await.expect("a commit");
     for place in ["tail", "segment"] {
         let rows = ask(&engine, nearest("v", &[1.000_5], false)).await;
@@ -262,10 +256,8 @@ async fn ranked_and_computed_distances_are_bit_identical_in_tail_and_segments() 
         let engine = engine_on(memory(), 1);
         let write = async |ids: std::ops::Range<u64>| {
             let row = |id| json!({"id": id, "year": id % 16, "v": vector(id)});
-            let batch = WriteBatch {
-                schema: Some(schema(&[("v", "[37]f32")])),
-                ..upsert_json(&ids.map(row).collect(), Some(metric))
-            };
+            let batch = upsert_json(&ids.map(row).collect(), Some(metric))
+                .with_schema(schema(&[("v", "[37]f32")]));
             engine.write(&name(), batch, None).await.expect("a commit");
         };
         write(0..160).await;

@@ -18,7 +18,8 @@ impl Fork {
     async fn new() -> Self {
         let (bucket, with) = (memory(), |extra| {
             let mut batch = upsert([(2, 2)]);
-            batch.upserts[0].attributes.push(("extra".into(), extra));
+            let upserts = batch.upserts_mut().expect("upserts");
+            upserts[0].attributes.push(("extra".into(), extra));
             batch
         });
         let [writer, stale] = [1, 2].map(|seed| engine_on(Arc::clone(&bucket), seed));

@@ -4,7 +4,7 @@ use super::*;
 use crate::engine::WriteLimits;
 use crate::error::Error;
 use crate::types::condition::{Condition, Template};
-use crate::types::document::{DeleteByFilter, PatchByFilter, WriteOutcome};
+use crate::types::write::{PatchByFilter, WriteOutcome};
 
 mod limits;
 mod older;
@@ -28,10 +28,8 @@ fn document(id: i64, attributes: &[(&str, RawValue)]) -> Document {
 
 fn patch(rows: Vec<Document>) -> WriteBatch {
     WriteBatch {
-        patches: rows,
-        has_patches: true,
         return_affected_ids: true,
-        ..WriteBatch::default()
+        ..WriteBatch::patch(rows)
     }
 }
 
@@ -45,25 +43,27 @@ fn compare(attribute: &str, op: CompareOp, value: i64) -> Filter {
 
 fn delete_where(filter: Filter) -> WriteBatch {
     WriteBatch {
-        delete_by_filter: Some(DeleteByFilter {
-            filter,
-            allow_partial: false,
-        }),
         return_affected_ids: true,
-        ..WriteBatch::default()
+        ..delete_matches(filter, false)
     }
 }
 
 fn patch_where(filter: Filter, attributes: &[(&str, RawValue)]) -> WriteBatch {
-    WriteBatch {
-        patch_by_filter: Some(PatchByFilter {
-            filter,
-            attributes: document(0, attributes).attributes,
-            allow_partial: false,
-        }),
+    let mut batch = WriteBatch {
         return_affected_ids: true,
         ..WriteBatch::default()
-    }
+    };
+    changes_of(&mut batch).patch_by_filter = Some(PatchByFilter {
+        filter,
+        attributes: document(0, attributes).attributes,
+        allow_partial: false,
+    });
+    batch
+}
+
+/// Adds the patch by filter of another write.
+fn add_filter_patch(batch: &mut WriteBatch, other: WriteBatch) {
+    changes_of(batch).patch_by_filter = other.documents().patch_by_filter.clone();
 }
 
 async fn write(engine: &Engine, batch: WriteBatch) -> WriteOutcome {
@@ -181,7 +181,7 @@ async fn invalid_patch_fails_the_whole_request() {
             integers: true,
         };
         let mut twice = patch(vec![document(1, &[("year", RawValue::Int(1))])]);
-        twice.deletes = vec![RawValue::Int(1)];
+        changes_of(&mut twice).deletes = Some(vec![RawValue::Int(1)]);
         for (batch, part) in [
             (
                 patch(vec![document(1, &[("vector", vectors)])]),
@@ -227,14 +227,13 @@ async fn concurrent_patches_of_one_document_all_apply() {
 #[tokio::test]
 async fn conditional_patches_and_deletes_skip_missing_and_non_matching_documents() {
     for (place, engine) in libraries().await {
-        let early = || Some(compare("year", CompareOp::Lt, 1_905).into());
-        let mut changes = patch(
+        let early = || compare("year", CompareOp::Lt, 1_905);
+        let changes = patch(
             [3, 4, 5, 6, 77]
                 .map(|id| document(id, &[("title", text("early"))]))
                 .to_vec(),
         );
-        changes.patch_condition = early();
-        let outcome = write(&engine, changes).await;
+        let outcome = write(&engine, only_if(early(), changes)).await;
         let patched: Vec<u64> = outcome.patched_ids.iter().map(number).collect();
         assert_eq!(
             (outcome.rows_patched, patched),
@@ -244,9 +243,8 @@ async fn conditional_patches_and_deletes_skip_missing_and_non_matching_documents
         let outcome = write(
             &engine,
             WriteBatch {
-                delete_condition: early(),
                 return_affected_ids: true,
-                ..delete(&[0, 1, 8, 88])
+                ..only_if(early(), delete(&[0, 1, 8, 88]))
             },
         )
         .await;
@@ -282,17 +280,15 @@ impl Template for NewerCondition {
 #[tokio::test]
 async fn ref_new_condition_compares_each_document_with_its_own_new_values() {
     for (place, engine) in libraries().await {
-        let newer = || {
-            Some(Condition::Referring(Arc::new(NewerCondition(vec![
-                "year".to_owned(),
-            ]))))
-        };
+        let newer = || Condition::Referring(Arc::new(NewerCondition(vec!["year".to_owned()])));
         let outcome = write(
             &engine,
             WriteBatch {
-                upsert_condition: newer(),
                 return_affected_ids: true,
-                ..upsert([(0, 1_950), (1, 1_901), (2, 1_850), (20, 1_800)])
+                ..only_if(
+                    newer(),
+                    upsert([(0, 1_950), (1, 1_901), (2, 1_850), (20, 1_800)]),
+                )
             },
         )
         .await;
@@ -301,31 +297,21 @@ async fn ref_new_condition_compares_each_document_with_its_own_new_values() {
         let year = |id: i64, year: i64| document(id, &[("year", RawValue::Int(year))]);
         let outcome = write(
             &engine,
-            WriteBatch {
-                patch_condition: newer(),
-                ..patch(vec![year(3, 1_904), year(4, 1_904), document(5, &[])])
-            },
+            only_if(
+                newer(),
+                patch(vec![year(3, 1_904), year(4, 1_904), document(5, &[])]),
+            ),
         )
         .await;
         let ids: Vec<u64> = outcome.patched_ids.iter().map(number).collect();
         assert_eq!(ids, [3], "{place}");
         // Nothing is less than null, which is what a delete compares with.
-        let outcome = write(
-            &engine,
-            WriteBatch {
-                delete_condition: newer(),
-                ..delete(&[7, 8])
-            },
-        )
-        .await;
+        let outcome = write(&engine, only_if(newer(), delete(&[7, 8]))).await;
         assert_eq!(outcome.rows_deleted, Some(0), "{place}");
         let unknown = NewerCondition(vec!["nothing".to_owned()]);
         let error = refused(
             &engine,
-            WriteBatch {
-                delete_condition: Some(Condition::Referring(Arc::new(unknown))),
-                ..delete(&[7])
-            },
+            only_if(Condition::Referring(Arc::new(unknown)), delete(&[7])),
         )
         .await;
         assert!(error.message().contains("`nothing` not found"), "{error}");
@@ -337,10 +323,7 @@ async fn condition_on_a_concurrently_added_attribute_sees_flushed_documents() {
     let (_, engine) = libraries().await.remove(1);
     let mut declares = patch(vec![document(1, &[("state", RawValue::Int(1))])]);
     declares.return_affected_ids = false;
-    let asks = WriteBatch {
-        upsert_condition: Some(compare("state", CompareOp::Eq, 1).into()),
-        ..upsert([(1, 1), (2, 2)])
-    };
+    let asks = only_if(compare("state", CompareOp::Eq, 1), upsert([(1, 1), (2, 2)]));
     // Sent together, so they usually share a group, in call order.
     let (_, asked) = futures::join!(write(&engine, declares), write(&engine, asks));
     assert_eq!(asked.rows_upserted, Some(1));
@@ -402,17 +385,20 @@ async fn write_request_applies_filter_operations_first_and_deletes_before_patche
     for (place, engine) in libraries().await {
         let any = || Filter::And(Vec::new());
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_902));
-        batch.patch_by_filter = patch_where(any(), &[("mark", RawValue::Int(1))]).patch_by_filter;
+        add_filter_patch(
+            &mut batch,
+            patch_where(any(), &[("mark", RawValue::Int(1))]),
+        );
         // A patch ignores documents deleted above, and sees those patched above.
-        batch.patches = vec![
+        let changes = changes_of(&mut batch);
+        changes.patches = Some(vec![
             document(0, &[("mark", RawValue::Int(9))]),
             document(5, &[("year", RawValue::Int(5))]),
-        ];
-        batch.patch_condition = Some(compare("mark", CompareOp::Eq, 1).into());
-        batch.deletes = vec![RawValue::Int(9)];
-        let inserted = upsert([(1, 2_001)]);
-        batch.upserts = inserted.upserts;
-        batch.upsert_condition = Some(Filter::Or(Vec::new()).into());
+        ]);
+        changes.patch_condition = Some(compare("mark", CompareOp::Eq, 1).into());
+        changes.deletes = Some(vec![RawValue::Int(9)]);
+        changes.upserts = Some(upsert([(1, 2_001)]).take_upserts());
+        changes.upsert_condition = Some(Filter::Or(Vec::new()).into());
         let outcome = write(&engine, batch).await;
         assert_eq!(
             (
@@ -439,15 +425,14 @@ async fn write_request_applies_filter_operations_first_and_deletes_before_patche
 
 #[tokio::test]
 async fn create_namespace_flag_decides_whether_a_first_write_creates_it() {
-    let id = |batch: WriteBatch| WriteBatch {
-        schema: Some(crate::types::document::SchemaSpec {
+    let id = |batch: WriteBatch| {
+        batch.with_schema(crate::types::document::SchemaSpec {
             id_kind: Some(crate::types::IdKind::String),
             ..Default::default()
-        }),
-        ..batch
+        })
     };
-    let says = |create, batch: WriteBatch| WriteBatch {
-        create_namespace: Some(create),
+    let says = |create: bool, batch: WriteBatch| WriteBatch {
+        create_mode: Some(create).into(),
         ..batch
     };
     let engine = engine_on(memory(), 1);

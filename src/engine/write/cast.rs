@@ -7,8 +7,10 @@ use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::namespace::{Namespace, WriteRequest, WriteTerms};
 use crate::types::AttributeType;
-use crate::types::document::{PatchByFilter, WriteBatch, WriteOutcome};
 use crate::types::filter::Filter;
+use crate::types::write::{
+    DocumentChanges, PatchByFilter, WriteBatch, WriteChanges, WriteOrigin, WriteOutcome,
+};
 
 /// Retries a rejected request as a cast if its schema declares a numeric list to be a vector, or an integer to be a float.
 ///
@@ -27,7 +29,7 @@ pub(super) async fn write_with_casts(
     if batch.is_upserting()
         || batch.is_patching()
         || batch.is_deleting()
-        || batch.operations.is_some()
+        || batch.operations().is_some()
     {
         return Err(Error::invalid(format!(
             "attribute `{name}`: casting {} needs a request with a `schema` alone: send that first, then the documents",
@@ -44,9 +46,11 @@ pub(super) async fn write_with_casts(
         allow_partial: false,
     };
     let cast_batch = WriteBatch {
-        casts_lists: true,
-        is_derived: true,
-        patch_by_filter: Some(every_document),
+        changes: WriteChanges::Documents(DocumentChanges {
+            patch_by_filter: Some(every_document),
+            ..batch.documents().clone()
+        }),
+        origin: WriteOrigin::Cast,
         ..WriteBatch::clone(batch)
     };
     let request = WriteRequest {

@@ -6,17 +6,17 @@ use super::operations::fold;
 use crate::error::Result;
 use crate::namespace::{NodeState, not_found};
 use crate::rows;
-use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::operation::OperationKind;
 use crate::types::quota::Footprint;
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::types::{DocId, IdKind, NamespaceName, NamespaceSchema};
 
 /// Whether a write asks for its namespace to be created, or has documents and does not forbid it.
 pub(crate) fn may_create(batch: &WriteBatch) -> bool {
-    let mut operations = batch.operations.iter().flatten();
-    let has_documents = !batch.upserts.is_empty()
+    let mut operations = batch.operations().into_iter().flatten();
+    let has_documents = !batch.upserts().is_empty()
         || operations.any(|operation| operation.kind == OperationKind::Upsert);
-    batch.create_namespace.unwrap_or(has_documents)
+    batch.create_mode.flag().unwrap_or(has_documents)
 }
 
 /// The effect of a valid write to a missing namespace.
@@ -39,7 +39,7 @@ pub(crate) fn check_first_write(
     }
     let (empty, now) = (NamespaceSchema::default(), shared.clock.now());
     let format_level = shared.options.format_level;
-    let bound_write = if batch.operations.is_none() {
+    let bound_write = if batch.operations().is_none() {
         bind(&empty, batch, now, format_level)?
     } else {
         let net_write = fold(&empty, batch, now, format_level, |_| Ok(None))?;

@@ -16,8 +16,8 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::{State, TailView};
 use crate::models::{ModelMeter, Models};
 use crate::namespace::{GrowthPermit, Namespace, NodeState, WriteRequest, WriteTerms, not_found};
-use crate::types::document::WriteBatch;
 use crate::types::embedding::{EmbedChange, EmbedSpec};
+use crate::types::write::WriteBatch;
 use crate::types::{NamespaceName, NamespaceSchema, limits};
 
 /// Copies of a model's vectors beside those in columns: as the model returns them, and as the request holds them.
@@ -165,7 +165,7 @@ async fn admit(
     if quotas.limits_size()
         || batch.is_patching()
         || batch.reads_documents()
-        || batch.operations.is_some()
+        || batch.operations().is_some()
     {
         let memory = draft.memory.clone();
         let batch = Arc::new(shared.compute.run(move || draft.to_batch()).await?);

@@ -10,8 +10,8 @@ use crate::lsm::state::Lifecycle;
 use crate::maintain::{self, CompactionReport};
 use crate::namespace::{Namespace, WriteRequest};
 use crate::types::Timestamp;
-use crate::types::document::WriteBatch;
 use crate::types::system::Purge;
+use crate::types::write::{WriteBatch, WriteChanges};
 use crate::{read, rows};
 
 /// The `Date` header of a store drops fractions of a second.
@@ -158,10 +158,7 @@ fn may_purge(namespace: &Namespace, purge: Purge) -> bool {
 
 #[boxed]
 async fn purge(namespace: &Arc<Namespace>, purge: Purge) -> Result<u64> {
-    let batch = Arc::new(WriteBatch {
-        purge: Some(purge),
-        ..WriteBatch::default()
-    });
+    let batch = Arc::new(WriteBatch::new(WriteChanges::Purge(purge)));
     let (request, mut n_purged) = (WriteRequest { batch, key: None }, 0);
     loop {
         let outcome = super::write(namespace, request.clone()).await?;

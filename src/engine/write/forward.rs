@@ -21,7 +21,7 @@ use crate::namespace::{Namespace, WriteReply, WriteRequest};
 use crate::peers::{Fleet, Peer};
 use crate::runtime::clock::within_ms;
 use crate::types::WalSeq;
-use crate::types::document::WriteOutcome;
+use crate::types::write::WriteOutcome;
 
 /// The largest write that is forwarded. A larger one gains little from a group, and is committed in its server's turn.
 const FORWARDED_BYTES_MAX: usize = 16 << 20;

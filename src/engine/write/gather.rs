@@ -15,9 +15,10 @@ use crate::maintain;
 use crate::namespace::{Log, Namespace, SizeBasis, View, WriteLimits, WriteRequest};
 use crate::read;
 use crate::rows::{self, raw};
-use crate::types::document::{RawValue, WriteBatch};
+use crate::types::document::RawValue;
 use crate::types::operation::OperationKind;
 use crate::types::system::Cutoffs;
+use crate::types::write::WriteBatch;
 use crate::types::{AttrId, DocId, IdKind, Timestamp};
 
 /// Documents by id, each a batch of one row.
@@ -192,11 +193,14 @@ async fn match_filters(
     let mut documents = DocumentsById::default();
     let limits = namespace.shared.options.write_limits;
     let mut budget = limits.stored_bytes;
-    if let Some(cutoff) = batch.purge.and_then(|purge| purge.cutoff(&view.schema)) {
+    if let Some(cutoff) = batch.purge().and_then(|purge| purge.cutoff(&view.schema)) {
         (filter_matches.deletes, filter_matches.has_remaining_rows) =
             purge::due_ids(namespace, log, view, cutoff).await?;
     }
-    if let (Some(filter), Some(delete)) = (&bound_write.delete_filter, &batch.delete_by_filter) {
+    if let (Some(filter), Some(delete)) = (
+        &bound_write.delete_filter,
+        &batch.documents().delete_by_filter,
+    ) {
         let max_rows = limits.delete_by_filter_rows;
         // A soft-deleted match must not survive to be restored.
         let cutoffs = Cutoffs {
@@ -228,11 +232,12 @@ async fn match_filters(
         (filter_matches.deletes, filter_matches.has_remaining_rows) =
             (ids, exceeded_limit.is_some());
     }
-    if let (Some((filter, patch)), Some(patch_request)) =
-        (&bound_write.patch_filter, &batch.patch_by_filter)
-    {
+    if let (Some((filter, patch)), Some(patch_request)) = (
+        &bound_write.patch_filter,
+        &batch.documents().patch_by_filter,
+    ) {
         let max_rows = limits.patch_by_filter_rows;
-        let cutoffs = if batch.is_derived {
+        let cutoffs = if batch.origin.is_derived() {
             Cutoffs::default()
         } else {
             cutoffs
@@ -382,14 +387,18 @@ fn ids_not_in_tail<'a>(
 /// All ids that a request names.
 fn named_ids(batch: &WriteBatch) -> Vec<&RawValue> {
     let operations = batch
-        .operations
-        .iter()
+        .operations()
+        .into_iter()
         .flatten()
         .map(|operation| &operation.document);
-    let documents = batch.upserts.iter().chain(&batch.patches).chain(operations);
+    let documents = batch
+        .upserts()
+        .iter()
+        .chain(batch.patches())
+        .chain(operations);
     documents
         .map(|document| &document.id)
-        .chain(&batch.deletes)
+        .chain(batch.deletes())
         .collect()
 }
 
@@ -446,7 +455,7 @@ fn patched_ids(batch: &WriteBatch) -> Vec<&RawValue> {
         OperationKind::SoftDelete,
         OperationKind::Restore,
     ];
-    let patches = batch.patches.iter().map(|patch| &patch.id);
+    let patches = batch.patches().iter().map(|patch| &patch.id);
     patches.chain(operation_ids(batch, kinds)).collect()
 }
 
@@ -454,7 +463,7 @@ fn operation_ids<'a>(
     batch: &'a WriteBatch,
     kinds: &'static [OperationKind],
 ) -> impl Iterator<Item = &'a RawValue> {
-    let operations = batch.operations.iter().flatten();
+    let operations = batch.operations().into_iter().flatten();
     operations
         .filter(|operation| kinds.contains(&operation.kind))
         .map(|operation| &operation.document.id)
@@ -462,10 +471,10 @@ fn operation_ids<'a>(
 
 /// The ids whose documents conditions read. Patches are excluded, as they read whole documents.
 fn condition_ids(batch: &WriteBatch) -> Vec<&RawValue> {
-    let upserts = batch.upserts.iter().map(|document| &document.id);
-    let upserts = upserts.filter(|_| batch.upsert_condition.is_some());
-    let deletes = batch.deletes.iter();
-    let deletes = deletes.filter(|_| batch.delete_condition.is_some());
+    let upserts = batch.upserts().iter().map(|document| &document.id);
+    let upserts = upserts.filter(|_| batch.documents().upsert_condition.is_some());
+    let deletes = batch.deletes().iter();
+    let deletes = deletes.filter(|_| batch.documents().delete_condition.is_some());
     upserts
         .chain(deletes)
         .chain(operation_ids(batch, &[OperationKind::Delete]))

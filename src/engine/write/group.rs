@@ -19,9 +19,9 @@ use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
 use crate::lsm::{Entry, State, Tail, TailLookup};
 use crate::namespace::{WriteRequest, read_only};
 use crate::rows::{self, convert};
-use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::quota::Footprint;
 use crate::types::system::Cutoffs;
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq, limits};
 
 /// The disposition of one request.
@@ -152,7 +152,7 @@ impl<'a> Draft<'a> {
         if self.state.settings().read_only {
             return Disposition::Refused(read_only());
         }
-        let evaluation = match request.batch.operations {
+        let evaluation = match request.batch.operations() {
             Some(_) => self.add_operations(position, &request.batch),
             None => self.add_batch(position, &request.batch),
         };
@@ -161,7 +161,7 @@ impl<'a> Draft<'a> {
             Ok(Disposition::Deferred) => self.deferred_keys.push(request.batch.author.clone()),
             _ => {}
         }
-        self.is_purge = request.batch.purge.is_some() && !self.newest_versions.is_empty();
+        self.is_purge = request.batch.purge().is_some() && !self.newest_versions.is_empty();
         evaluation.unwrap_or_else(Disposition::Refused)
     }
 
@@ -179,7 +179,7 @@ impl<'a> Draft<'a> {
             return Ok(Disposition::Deferred);
         };
         Ok(
-            if batch.purge.is_some() && outcome.rows_deleted == Some(0) {
+            if batch.purge().is_some() && outcome.rows_deleted == Some(0) {
                 self.no_op_disposition(outcome)
             } else {
                 Disposition::Applies(outcome)
@@ -347,9 +347,9 @@ impl<'a> Draft<'a> {
                 .check_new_dimensions(&self.schema, &bound_write.schema)?;
         }
         // Soft deletes and expiry rewrite rows, but are ways to make room.
-        let mut patched_attributes = batch.patches.iter().flat_map(|patch| &patch.attributes);
-        let adds_data = !batch.upserts.is_empty()
-            || batch.patch_by_filter.is_some()
+        let mut patched_attributes = batch.patches().iter().flat_map(|patch| &patch.attributes);
+        let adds_data = !batch.upserts().is_empty()
+            || batch.documents().patch_by_filter.is_some()
             || patched_attributes.any(|(name, _)| !name.starts_with('$'));
         let mut growth = Growth::from_bytes(if adds_data {
             changes.outcome.bytes_written

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use crate::error::Result;
 use crate::namespace::{GrowthPermit, NodeState};
 use crate::rows::raw;
-use crate::types::document::{RawAttributes, RawValue, SchemaSpec, WriteBatch};
+use crate::types::document::{RawAttributes, RawValue, SchemaSpec};
 use crate::types::multi_vector::ENCODING_DIMS;
 use crate::types::operation::OperationKind;
+use crate::types::write::WriteBatch;
 use crate::types::{
     AttributeType, NamespaceName, NamespaceSchema, ScalarType, VectorElement, limits,
 };
@@ -43,9 +44,9 @@ pub(crate) fn added_bytes(schema: &NamespaceSchema, batch: &WriteBatch) -> u64 {
         inferred_widths: BTreeMap::new(),
         path: String::new(),
     };
-    let operations = batch.operations.iter().flatten();
+    let operations = batch.operations().into_iter().flatten();
     let operations = operations.filter(|operation| operation.kind != OperationKind::Delete);
-    let documents = (batch.upserts.iter().chain(&batch.patches))
+    let documents = (batch.upserts().iter().chain(batch.patches()))
         .chain(operations.map(|operation| &operation.document));
     let (mut n_rows, mut sent_bytes) = (0, 0);
     for document in documents {

@@ -47,7 +47,7 @@ use crate::namespace::{Forwarder, Namespace, WriteReply, WriteRequest, WriteTerm
 use crate::runtime::CpuShare;
 use crate::telemetry::Span;
 use crate::types::WalSeq;
-use crate::types::document::WriteOutcome;
+use crate::types::write::WriteOutcome;
 
 pub(crate) use self::authors::{MODEL_AUTHOR, Selection};
 pub use self::bulk::BulkLoad;

@@ -7,9 +7,10 @@ use arrow_array::RecordBatch;
 use super::bind::{Validator, check_prepared, embeddings_of};
 use crate::error::{Error, Result};
 use crate::rows::{self, raw};
-use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch, WriteOutcome};
+use crate::types::document::{Document, RawAttributes, RawValue};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
 use crate::types::system::{Cutoff, Cutoffs, DELETED_AT, EXPIRES_AT};
+use crate::types::write::{DocumentChanges, WriteBatch, WriteOrigin, WriteOutcome};
 use crate::types::{DocId, NamespaceSchema, Timestamp, limits};
 
 /// The combined effect of a write's operations.
@@ -70,7 +71,7 @@ pub(crate) fn fold(
     format_level: u16,
     find_stored: impl Fn(&DocId) -> Result<Option<RecordBatch>>,
 ) -> Result<NetWrite> {
-    let operations = write.operations.as_deref().unwrap_or_default();
+    let operations = write.operations().unwrap_or_default();
     if operations.len() > limits::OPERATIONS_MAX {
         let (max_operations, n_operations) = (limits::OPERATIONS_MAX, operations.len());
         return Err(Error::invalid(format!(
@@ -185,20 +186,30 @@ impl OperationFolder<'_> {
     }
 
     fn finish(self, outcome: WriteOutcome) -> NetWrite {
-        let mut batch = WriteBatch {
-            has_upserts: true,
-            is_derived: true,
-            embeddings: embeddings_of(&self.validator.schema),
-            ..WriteBatch::default()
+        // A write needs one list, even if no operation has changed anything.
+        let mut net = DocumentChanges {
+            upserts: Some(Vec::new()),
+            ..DocumentChanges::default()
         };
         for (id, (_, change)) in self.changes {
             let id = raw::of_id(&id);
             match change {
-                Change::Upsert(attributes) => batch.upserts.push(Document { id, attributes }),
-                Change::Patch(attributes) => batch.patches.push(Document { id, attributes }),
-                Change::Delete => batch.deletes.push(id),
+                Change::Upsert(attributes) => net
+                    .upserts
+                    .get_or_insert_default()
+                    .push(Document { id, attributes }),
+                Change::Patch(attributes) => net
+                    .patches
+                    .get_or_insert_default()
+                    .push(Document { id, attributes }),
+                Change::Delete => net.deletes.get_or_insert_default().push(id),
             }
         }
+        let batch = WriteBatch {
+            origin: WriteOrigin::Rewrite,
+            embeddings: embeddings_of(&self.validator.schema),
+            ..net.into()
+        };
         NetWrite {
             schema: self.validator.schema,
             batch,

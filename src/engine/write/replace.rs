@@ -16,7 +16,7 @@ use crate::lsm::entry::{Id16, WriteEntry};
 use crate::maintain;
 use crate::namespace::{AppendAttempt, Log, Namespace, View, ensure_effective};
 use crate::rows::{self, Fields};
-use crate::types::document::WriteOutcome;
+use crate::types::write::WriteOutcome;
 use crate::types::{DocId, NamespaceSchema, limits};
 
 /// New versions of documents.

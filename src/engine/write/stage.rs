@@ -9,8 +9,9 @@ use super::gather::FilterMatches;
 use super::group::Draft;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::rows;
-use crate::types::document::{Document, WriteBatch, WriteOutcome};
+use crate::types::document::Document;
 use crate::types::system::Cutoffs;
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::types::{DocId, RowMap, limits};
 
 /// The location of an id's newest version in this group.
@@ -85,7 +86,7 @@ impl<'a> RequestStager<'a> {
             draft,
             bound_write,
             request: bound_write.normalized.as_deref().unwrap_or(request),
-            cutoffs: if request.is_derived {
+            cutoffs: if request.origin.is_derived() {
                 Cutoffs::default()
             } else {
                 draft.cutoffs()
@@ -115,7 +116,7 @@ impl<'a> RequestStager<'a> {
             .ids
             .iter()
             .zip(0..)
-            .zip(&request.patches);
+            .zip(request.patches());
         let patches =
             patches.map(|((id, row), new_document)| (id.clone(), row, Some(new_document)));
         let condition = bound_write.patch_condition.as_ref();
@@ -193,7 +194,7 @@ impl<'a> RequestStager<'a> {
         };
         let mut applying_rows = Vec::new();
         for (row, id) in all_rows.zip(&self.bound_write.ids) {
-            let new_document = self.request.upserts.get(row as usize);
+            let new_document = self.request.upserts().get(row as usize);
             let does_apply = match self.current_document(id)? {
                 None => true,
                 Some(current_document) => {

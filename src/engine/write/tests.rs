@@ -11,7 +11,8 @@ use crate::lsm::entry::Id16;
 use crate::lsm::{Entry, Rotation, State, Tail};
 use crate::namespace::WriteRequest;
 use crate::rows;
-use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::{DocumentChanges, WriteBatch, WriteOutcome};
 use crate::types::{DocId, IdKind, NamespaceSchema, WalSeq};
 
 fn patch(id: i64) -> WriteRequest {
@@ -19,11 +20,7 @@ fn patch(id: i64) -> WriteRequest {
         id: RawValue::Int(id),
         attributes: vec![(Arc::from("n"), RawValue::Int(1))],
     };
-    let batch = WriteBatch {
-        patches: vec![patch],
-        has_patches: true,
-        ..WriteBatch::default()
-    };
+    let batch = WriteBatch::patch(vec![patch]);
     WriteRequest {
         batch: Arc::new(batch),
         key: None,
@@ -87,11 +84,15 @@ fn request(key: &str, upserts: &[i64], deletes: &[i64]) -> WriteRequest {
         id: RawValue::Int(*id),
         attributes: Vec::new(),
     };
+    let changes = DocumentChanges {
+        upserts: (!upserts.is_empty()).then(|| upserts.iter().map(document).collect()),
+        deletes: (!deletes.is_empty())
+            .then(|| deletes.iter().copied().map(RawValue::Int).collect()),
+        ..DocumentChanges::default()
+    };
     let batch = WriteBatch {
-        upserts: upserts.iter().map(document).collect(),
-        deletes: deletes.iter().copied().map(RawValue::Int).collect(),
         author: Some(key.into()),
-        ..WriteBatch::default()
+        ..changes.into()
     };
     WriteRequest {
         batch: Arc::new(batch),
@@ -157,10 +158,7 @@ fn rows_over_the_frame_limit_are_too_large_alone_and_retryable_in_a_group() {
             id: RawValue::Int(id),
             attributes: vec![(format!("a{}", id % attributes).into(), RawValue::Int(id))],
         };
-        let batch = WriteBatch {
-            upserts: (0..rows).map(document).collect(),
-            ..WriteBatch::default()
-        };
+        let batch = WriteBatch::upsert((0..rows).map(document).collect());
         WriteRequest {
             batch: Arc::new(batch),
             key: None,

@@ -11,8 +11,9 @@ use crate::models::{ModelMeter, TextRole, TokenEstimate};
 use crate::namespace::{GrowthPermit, Namespace, NodeState, View};
 use crate::read::Documents;
 use crate::rows::{Fields, raw};
-use crate::types::document::{RawValue, WriteBatch};
+use crate::types::document::RawValue;
 use crate::types::lock::Mutex;
+use crate::types::write::WriteBatch;
 use crate::types::{DocId, NamespaceName, NamespaceSchema, Value};
 
 /// Vectors by the model's fingerprint, the dimensions, and then the text.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::bind::Validator;
 use crate::rows::cast::{is_exact, widened};
 use crate::rows::raw;
-use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
+use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
+use crate::types::write::WriteBatch;
 use crate::types::{NamespaceSchema, Timestamp};
 
 /// The schema change that admits the fractions of a document of `write`; empty if the document is invalid even then.

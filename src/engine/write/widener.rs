@@ -13,8 +13,9 @@ use super::writer::Writer;
 use crate::boxed;
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::namespace::IdempotencyKey;
-use crate::types::document::{SchemaSpec, WriteBatch};
+use crate::types::document::SchemaSpec;
 use crate::types::operation::OperationKind;
+use crate::types::write::WriteBatch;
 use crate::types::{NamespaceName, NamespaceSchema, limits};
 
 impl Writer {
@@ -24,7 +25,7 @@ impl Writer {
     /// Errors and cancel safety: as `write`, except for `InvalidRequest`.
     #[boxed]
     pub async fn widen_for(&self, name: &NamespaceName, batch: &WriteBatch) -> Result<()> {
-        let operations = || batch.operations.iter().flatten();
+        let operations = || batch.operations().into_iter().flatten();
         let paths: BTreeSet<String> = operations()
             .flat_map(|operation| fractional_paths(&operation.document))
             .collect();
@@ -166,7 +167,7 @@ impl Widener {
     ) -> Option<(usize, SchemaSpec)> {
         let (row, now) = (refusal.row()?, self.writer.shared.clock.now());
         let format_level = self.writer.shared.options.format_level;
-        let document = batch.upserts.get(row)?;
+        let document = batch.upserts().get(row)?;
         let spec = widen::required_change(schema, batch, document, false, now, format_level);
         let may_widen =
             |name| !self.fixed_attributes.contains(name) && !self.widened_attributes.contains(name);
@@ -179,7 +180,7 @@ impl Widener {
         if self.widened_attributes.is_empty() {
             return Ok(());
         }
-        for (row, document) in batch.upserts.iter().enumerate() {
+        for (row, document) in batch.upserts().iter().enumerate() {
             if let Some(name) = inexact_integers(document)
                 .intersection(&self.widened_attributes)
                 .next()

@@ -11,7 +11,7 @@ use crate::namespace::{
     IdempotencyKey, Namespace, NodeState, WriteRequest, WriteTerms, admit_creation,
 };
 use crate::types::NamespaceName;
-use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::{ThreadSafe, boxed, maintain};
 
 /// The server that commits a write.

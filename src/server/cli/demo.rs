@@ -12,8 +12,9 @@ use crate::config::ModelSettings;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filter;
-use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
+use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use crate::types::embedding::{EmbedChange, EmbedSpec};
+use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, DistanceMetric, FullTextChange, NamespaceName, ScalarType};
 
 /// The namespace that holds the sample.
@@ -77,11 +78,9 @@ async fn write_sample(
     let upserts = documents()?;
     let batch = WriteBatch {
         bytes: SAMPLE_GZIP.len() * 8,
-        upserts,
-        has_upserts: true,
         schema: Some(schema(model)),
         distance_metric: Some(DistanceMetric::Cosine),
-        ..WriteBatch::default()
+        ..WriteBatch::upsert(upserts)
     };
     engine.write(name, batch, None).await?;
     Ok(())

@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::http::{LogLabel, Permission, StartTime, idempotency_text};
 use crate::runtime::Meter;
 use crate::types::NamespaceName;
-use crate::types::document::WriteBatch;
+use crate::types::write::WriteBatch;
 
 /// The metadata that may name the namespace, so that a load balancer can route by it.
 const NAMESPACE_HEADER: &str = "elacsym-namespace";

@@ -17,8 +17,9 @@ use super::body::charged_json;
 use super::error::{Problem, Reply};
 use super::extract::{PathName, StartTime};
 use super::writer::Writer;
-use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
+use crate::types::document::{Document, RawAttributes, RawValue};
 use crate::types::operation::{DocumentOperation, OperationKind};
+use crate::types::write::WriteBatch;
 
 /// The namespace and document id of a path.
 pub(super) struct DocumentPath {

@@ -25,8 +25,9 @@ use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
 use crate::tenancy::existing;
 use crate::types::NamespaceName;
-use crate::types::document::{Document, RawValue, WriteOutcome};
+use crate::types::document::{Document, RawValue};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
+use crate::types::write::WriteOutcome;
 
 /// The caller and the action of a request that may name its namespace in the body.
 #[derive(Clone)]

@@ -11,7 +11,7 @@ use super::extract::idempotency_text;
 use crate::engine::IdempotencyKey;
 use crate::error::Result;
 use crate::runtime::Meter;
-use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::write::{WriteBatch, WriteOutcome};
 
 /// An extractor that parses and commits one write.
 pub(super) struct Writer {

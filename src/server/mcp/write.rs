@@ -11,7 +11,7 @@ use serde_json::{Map, Value as Json, json};
 use super::read::Id;
 use crate::error::{Error, Result};
 use crate::tenancy::existing;
-use crate::types::document::WriteBatch;
+use crate::types::write::WriteBatch;
 use crate::types::{DistanceMetric, NamespaceName};
 
 /// Adds, changes and deletes documents, all or none. Returns the `seq` by which undo takes the write back. To let a person review

@@ -27,6 +27,7 @@ pub mod settings;
 pub mod system;
 pub mod tokens;
 pub mod value;
+pub mod write;
 
 pub use crate::sequence::{self, Nonce, SegmentId, SlotHash, SlotName, WalSeq};
 pub use clock::{Clock, Entropy, Timestamp};

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use elacsym::engine::{BulkLoad, IdempotencyKey, Undo};
 use elacsym::error::Code;
 use elacsym::query::request::Point;
-use elacsym::types::document::{Document, RawValue, WriteBatch};
+use elacsym::types::document::{Document, RawValue};
+use elacsym::types::write::WriteBatch;
 use elacsym::types::{NamespaceName, WalSeq};
 use serde_json::{Value, json};
 
@@ -69,10 +70,8 @@ fn batch(ids: std::ops::Range<i64>, author: &str) -> WriteBatch {
         attributes: Vec::new(),
     };
     WriteBatch {
-        upserts: ids.map(document).collect(),
-        has_upserts: true,
         author: Some(author.into()),
-        ..WriteBatch::default()
+        ..WriteBatch::upsert(ids.map(document).collect())
     }
 }
 

@@ -6,7 +6,8 @@ use elacsym::config::Settings;
 use elacsym::engine::{BulkLoad, EngineOptions};
 use elacsym::error::Code;
 use elacsym::types::NamespaceName;
-use elacsym::types::document::{Document, RawValue, WriteBatch};
+use elacsym::types::document::{Document, RawValue};
+use elacsym::types::write::WriteBatch;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
@@ -219,11 +220,7 @@ async fn buffered_run_of_a_load_obeys_a_quota_that_is_set_meanwhile() {
             id: RawValue::Int(id),
             attributes: Vec::new(),
         };
-        let batch = WriteBatch {
-            upserts: ids.map(document).collect(),
-            has_upserts: true,
-            ..WriteBatch::default()
-        };
+        let batch = WriteBatch::upsert(ids.map(document).collect());
         load.write(&Arc::new(batch), None).await.expect("a batch");
     }
     assert!(load.is_buffering());

@@ -2,7 +2,8 @@
 
 use elacsym::format::deletions;
 use elacsym::types::NamespaceName;
-use elacsym::types::document::{Document, RawValue, WriteBatch};
+use elacsym::types::document::{Document, RawValue};
+use elacsym::types::write::WriteBatch;
 use serde_json::{Value, json};
 
 use super::story::{self, Step, everything, query};
@@ -15,10 +16,7 @@ fn batch(ids: [u64; 2], n: i64) -> WriteBatch {
         id: RawValue::Uint(id),
         attributes: vec![("n".into(), RawValue::Int(n))],
     };
-    WriteBatch {
-        upserts: ids.map(document).into(),
-        ..WriteBatch::default()
-    }
+    WriteBatch::upsert(ids.map(document).into())
 }
 
 /// Leaves a load of two segments that share an id and replace an older row, and a later write in the log.

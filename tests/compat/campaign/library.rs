@@ -16,8 +16,9 @@ use elacsym::query::request::{Consistency, Include, OrderKey, Paging, Query, Ran
 use elacsym::runtime::{ComputePool, ManualClock, SeededEntropy};
 use elacsym::store::{Bucket, StoreOptions, open};
 use elacsym::telemetry::Metrics;
-use elacsym::types::document::{Document, RawValue, WriteBatch};
+use elacsym::types::document::{Document, RawValue};
 use elacsym::types::filter::{CompareOp, Filter};
+use elacsym::types::write::WriteBatch;
 use elacsym::types::{DistanceMetric, NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 use crate::objects::{Objects, read_all};
@@ -75,12 +76,7 @@ fn maps() -> WriteBatch {
         id: RawValue::Int(id),
         attributes: vec![(Arc::from("vector"), place_of(id))],
     };
-    WriteBatch {
-        upserts: (0..MAPS).map(map).collect(),
-        has_upserts: true,
-        distance_metric: Some(DistanceMetric::EuclideanSquared),
-        ..WriteBatch::default()
-    }
+    WriteBatch::upsert((0..MAPS).map(map).collect()).with_metric(DistanceMetric::EuclideanSquared)
 }
 
 fn upsert(ids: impl IntoIterator<Item = i64>, round: i64) -> WriteBatch {
@@ -101,20 +97,12 @@ fn upsert(ids: impl IntoIterator<Item = i64>, round: i64) -> WriteBatch {
             ),
         ],
     };
-    WriteBatch {
-        upserts: ids.into_iter().map(document).collect(),
-        has_upserts: true,
-        distance_metric: Some(DistanceMetric::EuclideanSquared),
-        ..WriteBatch::default()
-    }
+    WriteBatch::upsert(ids.into_iter().map(document).collect())
+        .with_metric(DistanceMetric::EuclideanSquared)
 }
 
 fn delete(ids: impl IntoIterator<Item = i64>) -> WriteBatch {
-    WriteBatch {
-        deletes: ids.into_iter().map(RawValue::Int).collect(),
-        has_deletes: true,
-        ..WriteBatch::default()
-    }
+    WriteBatch::delete(ids.into_iter().map(RawValue::Int).collect())
 }
 
 /// A full scan, a filter, a vector search and a sort.

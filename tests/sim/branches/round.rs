@@ -4,7 +4,8 @@ use elacsym_engine::engine::{Engine, Location, Merge, OnConflict};
 use elacsym_engine::error::{ErrorKind, Result};
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::types::NamespaceName;
-use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::write::{DocumentChanges, WriteBatch};
 use harness::trap::Trap;
 
 use super::steps::{Operation, Step};
@@ -271,9 +272,8 @@ impl Simulation {
             }
             Operation::Expire => {
                 let expiring = WriteBatch {
-                    upserts: vec![document(IDS as u64, 0)],
                     ttl_seconds: Some(1),
-                    ..WriteBatch::default()
+                    ..WriteBatch::upsert(vec![document(IDS as u64, 0)])
                 };
                 must(
                     "write",
@@ -317,11 +317,11 @@ impl Simulation {
     async fn write(&mut self, name: &NamespaceName) -> Verdict {
         let (id, value) = (self.below(IDS) as u64, self.next());
         let deleted = (id + 1 + self.below(IDS - 1) as u64) % IDS as u64;
-        let batch = WriteBatch {
-            upserts: vec![document(id, value)],
-            deletes: vec![RawValue::Uint(deleted)],
-            ..WriteBatch::default()
-        };
+        let batch = WriteBatch::from(DocumentChanges {
+            upserts: Some(vec![document(id, value)]),
+            deletes: Some(vec![RawValue::Uint(deleted)]),
+            ..DocumentChanges::default()
+        });
         must("write", self.keeper.engine.write(name, batch, None).await)?;
         let documents = self.expected.namespaces.entry(name.clone()).or_default();
         documents.insert(id, value);

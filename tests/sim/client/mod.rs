@@ -10,7 +10,7 @@ use elacsym_engine::engine::{Engine, FlushOutcome, IdempotencyKey};
 use elacsym_engine::query::request::Consistency;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::types::WalSeq;
-use elacsym_engine::types::document::WriteOutcome;
+use elacsym_engine::types::write::WriteOutcome;
 use harness::node::Node;
 use harness::world::World;
 use parking_lot::Mutex;

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use elacsym_engine::error::Result;
 use elacsym_engine::types::condition::{Condition, Template};
-use elacsym_engine::types::document::{
-    DeleteByFilter, Document as Row, PatchByFilter, RawValue, WriteBatch, WriteOutcome,
-};
+use elacsym_engine::types::document::{Document as Row, RawValue};
 use elacsym_engine::types::filter::Filter;
+use elacsym_engine::types::write::{
+    DeleteByFilter, DocumentChanges, PatchByFilter, WriteBatch, WriteOutcome,
+};
 use elacsym_engine::types::{DocId, Value};
 
 use super::model::{self, Content, Operand, Request, RequestOutcome, Test};
@@ -77,19 +78,13 @@ pub(super) fn batch_of(request: &Request) -> WriteBatch {
         )
     });
     let plain = |test: &Test| filter_of(test, &|_| RawValue::Null);
-    WriteBatch {
-        upserts: upserts.collect(),
-        has_upserts: !request.upserts.is_empty(),
+    let deletes = request.deletes.iter().map(|id| RawValue::Int(*id as i64));
+    let changes = DocumentChanges {
+        upserts: (!request.upserts.is_empty()).then(|| upserts.collect()),
         upsert_condition: request.upsert_if.as_ref().map(condition_of),
-        patches: patches.collect(),
-        has_patches: !request.patches.is_empty(),
+        patches: (!request.patches.is_empty()).then(|| patches.collect()),
         patch_condition: request.patch_if.as_ref().map(condition_of),
-        deletes: request
-            .deletes
-            .iter()
-            .map(|id| RawValue::Int(*id as i64))
-            .collect(),
-        has_deletes: !request.deletes.is_empty(),
+        deletes: (!request.deletes.is_empty()).then(|| deletes.collect()),
         delete_condition: request.delete_if.as_ref().map(condition_of),
         delete_by_filter: request
             .delete_where
@@ -106,8 +101,10 @@ pub(super) fn batch_of(request: &Request) -> WriteBatch {
                 attributes: attributes_of(patch.iter().map(|(name, value)| (name, *value))),
                 allow_partial: *partial,
             }),
+    };
+    WriteBatch {
         return_affected_ids: true,
-        ..WriteBatch::default()
+        ..changes.into()
     }
 }
 

@@ -5,7 +5,7 @@ use elacsym_engine::error::Code;
 use elacsym_engine::query::request::Consistency;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::types::NamespaceName;
-use elacsym_engine::types::document::WriteOutcome;
+use elacsym_engine::types::write::WriteOutcome;
 use parking_lot::Mutex;
 
 use super::law::{Observation, Operation, Request};

@@ -15,8 +15,9 @@ use elacsym_engine::query::request::Consistency;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::StoreKind;
 use elacsym_engine::types::DistanceMetric;
-use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::types::document::{Document, RawValue};
 use elacsym_engine::types::role::ServerRole::{self, All, Indexer, Query};
+use elacsym_engine::types::write::WriteBatch;
 use harness::link::Faults;
 use harness::network::{DISCOVERY_MS, Network};
 use harness::node::{FlushOptions, Node, NodeOptions};
@@ -135,11 +136,8 @@ impl Servers {
                 attributes: vec![("vector".into(), vector)],
             }
         };
-        WriteBatch {
-            distance_metric: Some(DistanceMetric::EuclideanSquared),
-            upserts: ids.map(document).collect(),
-            ..WriteBatch::default()
-        }
+        WriteBatch::upsert(ids.map(document).collect())
+            .with_metric(DistanceMetric::EuclideanSquared)
     }
 
     fn flushed_rows(&self) -> Vec<u64> {

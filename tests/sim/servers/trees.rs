@@ -39,7 +39,7 @@ async fn add_rows(servers: &Servers, ids: Range<u64>, segment_rows: u64) -> Vec<
     let (engine, mut samples) = (&servers.nodes[0].engine, Vec::new());
     for start in ids.step_by(segment_rows as usize) {
         let batch = servers.random_vectors(start..start + segment_rows);
-        samples.push((start, batch.upserts[0].attributes[0].1.clone()));
+        samples.push((start, batch.upserts()[0].attributes[0].1.clone()));
         engine
             .write(&name_of(1), batch, None)
             .await

@@ -9,8 +9,8 @@ use crate::query::cursor::Cursor;
 use crate::query::reply::{
     ComputedValue, Coverage, Degradation, Dist, QueryResponse, Reply, Row, SubqueryResult,
 };
-use crate::types::document::WriteOutcome;
 use crate::types::settings::Settings;
+use crate::types::write::WriteOutcome;
 use crate::types::{
     AttributeType, DistanceMetric, DocId, NamespaceId, NamespaceName, NamespaceSchema, Timestamp,
     Value, VectorElement, WalSeq,

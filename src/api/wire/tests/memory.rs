@@ -8,17 +8,19 @@ use super::batch_of as parse_write;
 use super::meter;
 use crate::error::ErrorKind;
 use crate::runtime::{MemoryBudget, Meter};
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::WriteBatch;
 use crate::wire::json::reader::{list_bytes, parse_object};
 use crate::wire::namespace::schema::parse_schema_body;
 use crate::wire::query::body::parse_query;
 
 /// Heap size of a batch.
 fn of_batch(batch: &WriteBatch) -> usize {
-    let documents = list_bytes::<Document>(batch.upserts.capacity());
-    let values: usize = batch.upserts.iter().map(of_document).sum();
-    let deletes = list_bytes::<RawValue>(batch.deletes.capacity());
-    let ids: usize = batch.deletes.iter().map(of_value).sum();
+    let changes = batch.documents();
+    let documents = list_bytes::<Document>(changes.upserts.as_ref().map_or(0, Vec::capacity));
+    let values: usize = batch.upserts().iter().map(of_document).sum();
+    let deletes = list_bytes::<RawValue>(changes.deletes.as_ref().map_or(0, Vec::capacity));
+    let ids: usize = batch.deletes().iter().map(of_value).sum();
     documents + values + deletes + ids
 }
 

@@ -16,7 +16,8 @@ use super::write::body as write;
 use crate::error::Result;
 use crate::query::request::{Query, Subquery};
 use crate::runtime::{MemoryBudget, Meter};
-use crate::types::document::{SchemaSpec, WriteBatch};
+use crate::types::document::SchemaSpec;
+use crate::types::write::WriteBatch;
 
 /// A meter that no test body can exhaust.
 pub(super) fn meter() -> Meter {

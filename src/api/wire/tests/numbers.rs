@@ -26,7 +26,7 @@ const EXACT: &[&str] = &[
 fn first_row(values: &str) -> Vec<RawValue> {
     let body = format!(r#"{{"upsert_rows":[{{"id":1,{values}}}]}}"#);
     let mut batch = parse_write(body.as_bytes()).expect("valid");
-    let attributes = batch.upserts.remove(0).attributes;
+    let attributes = batch.take_upserts().remove(0).attributes;
     attributes.into_iter().map(|(_, value)| value).collect()
 }
 

@@ -436,17 +436,17 @@ fn row_and_column_writes_parse_to_the_same_documents() {
         r#"{"upsert_columns":{"id":[18446744073709551615,2],"v":[[1,0.5],[3,4]],"t":["x",null]}}"#;
     let rows = parse_write(rows.as_bytes()).expect("valid");
     let columns = parse_write(columns.as_bytes()).expect("valid");
-    assert_eq!(rows.upserts, columns.upserts);
-    assert_eq!(rows.upserts[0].id, RawValue::Uint(u64::MAX));
+    assert_eq!(rows.upserts(), columns.upserts());
+    assert_eq!(rows.upserts()[0].id, RawValue::Uint(u64::MAX));
     let vector = RawValue::Numbers {
         values: vec![3.0, 4.0],
         integers: true,
     };
-    assert_eq!(rows.upserts[1].attributes[0], (Arc::from("v"), vector));
-    assert_eq!(rows.upserts[1].attributes[1].1, RawValue::Null);
+    assert_eq!(rows.upserts()[1].attributes[0], (Arc::from("v"), vector));
+    assert_eq!(rows.upserts()[1].attributes[1].1, RawValue::Null);
     let is_name_shared = Arc::ptr_eq(
-        &rows.upserts[0].attributes[0].0,
-        &rows.upserts[1].attributes[0].0,
+        &rows.upserts()[0].attributes[0].0,
+        &rows.upserts()[1].attributes[0].0,
     );
     assert!(is_name_shared, "names are shared among rows");
 }
@@ -456,7 +456,7 @@ fn written_integers_beyond_f64_precision_stay_exact() {
     let body =
         r#"{"upsert_rows":[{"id":1,"a":[1,9007199254740993],"b":[],"c":[9007199254740992]}]}"#;
     let batch = parse_write(body.as_bytes()).expect("valid");
-    let values: Vec<&RawValue> = batch.upserts[0]
+    let values: Vec<&RawValue> = batch.upserts()[0]
         .attributes
         .iter()
         .map(|(_, value)| value)

@@ -12,7 +12,8 @@ use super::rows::{Cells, Columns, Rows};
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
 use crate::types::DistanceMetric;
-use crate::types::document::{DeleteByFilter, Document, PatchByFilter, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::{CreateMode, DeleteByFilter, DocumentChanges, PatchByFilter, WriteBatch};
 use crate::wire::history::copy::{BranchSource, CopySource, Fork, NameOr};
 use crate::wire::json::common::{FilterExpr, Keyword, Ttl};
 use crate::wire::json::fields::{Object, object};
@@ -149,11 +150,10 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
 pub fn parse_creation(body: &[u8], meter: &Meter) -> Result<WriteBatch> {
     match parse_write(body, meter)? {
         WriteBody::Batch(batch)
-            if batch.schema.is_some() && batch.create_namespace != Some(false) =>
+            if batch.schema.is_some() && batch.create_mode != CreateMode::Never =>
         {
             Ok(WriteBatch {
-                create_namespace: Some(true),
-                must_be_first: true,
+                create_mode: CreateMode::Exclusive,
                 ..*batch
             })
         }
@@ -232,15 +232,10 @@ impl Write {
 
 /// Builds the batch and validates constraints across fields.
 fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
-    let upserts = rows_or_columns("upsert", fields.upsert_rows, fields.upsert_columns)?;
-    let patches = rows_or_columns("patch", fields.patch_rows, fields.patch_columns)?;
-    let batch = WriteBatch {
-        has_upserts: upserts.is_some(),
-        upserts: upserts.unwrap_or_default(),
-        has_patches: patches.is_some(),
-        patches: patches.unwrap_or_default(),
-        has_deletes: fields.deletes.is_some(),
-        deletes: fields.deletes.unwrap_or_default(),
+    let changes = DocumentChanges {
+        upserts: rows_or_columns("upsert", fields.upsert_rows, fields.upsert_columns)?,
+        patches: rows_or_columns("patch", fields.patch_rows, fields.patch_columns)?,
+        deletes: fields.deletes,
         delete_by_filter: fields.delete_by_filter.map(|filter| DeleteByFilter {
             filter: filter.0,
             allow_partial: fields.delete_by_filter_allow_partial.unwrap_or(false),
@@ -249,34 +244,38 @@ fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
             allow_partial: fields.patch_by_filter_allow_partial.unwrap_or(false),
             ..patch.0
         }),
-        schema: fields.schema.map(|schema| schema.0),
-        distance_metric: fields.distance_metric.map(|metric| metric.0),
+
         upsert_condition: fields.upsert_condition.map(|condition| condition.0),
         patch_condition: fields.patch_condition.map(|condition| condition.0),
         delete_condition: fields.delete_condition.map(|condition| condition.0),
-        create_namespace: fields.create_namespace,
+    };
+    let batch = WriteBatch {
+        schema: fields.schema.map(|schema| schema.0),
+        distance_metric: fields.distance_metric.map(|metric| metric.0),
+        create_mode: fields.create_namespace.into(),
         return_affected_ids: fields.return_affected_ids.unwrap_or(false),
         bytes: body_bytes,
         num_shards: num_shards(fields.sharding)?,
         ttl_seconds: fields.ttl_seconds.map(|ttl| ttl.0),
-        ..WriteBatch::default()
+        ..changes.into()
     };
+    let changes = batch.documents();
     for (condition, has_operation, name, required_fields) in [
         (
-            &batch.upsert_condition,
-            batch.has_upserts,
+            &changes.upsert_condition,
+            changes.upserts.is_some(),
             "upsert_condition",
             "`upsert_rows` or `upsert_columns`",
         ),
         (
-            &batch.patch_condition,
-            batch.has_patches,
+            &changes.patch_condition,
+            changes.patches.is_some(),
             "patch_condition",
             "`patch_rows` or `patch_columns`",
         ),
         (
-            &batch.delete_condition,
-            batch.has_deletes,
+            &changes.delete_condition,
+            changes.deletes.is_some(),
             "delete_condition",
             "`deletes`",
         ),

@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::error::{Error, Result};
 use crate::filter;
-use crate::types::document::PatchByFilter;
+use crate::types::write::PatchByFilter;
 use crate::wire::json::common::FilterExpr;
 use crate::wire::json::fields::{FromJson, Lazy, Object, as_object, object};
 use crate::wire::json::value::Names;

@@ -8,9 +8,10 @@ use crate::error::{Error, Result};
 use crate::filter;
 use crate::runtime::Meter;
 use crate::types::DistanceMetric;
-use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch, WriteOutcome};
+use crate::types::document::{Document, RawAttributes, RawValue};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
 use crate::types::system::{EXPIRES_AT, TTL_SECONDS};
+use crate::types::write::{WriteBatch, WriteChanges, WriteOutcome};
 use crate::wire::json::common::{Keyword, Ttl};
 use crate::wire::json::fields::{Lazy, Object, object, required};
 use crate::wire::json::reader::{clip, invalid, parse_object, unknown_variant, wrong_type};
@@ -51,9 +52,8 @@ object! {
 /// Builds the write for operations.
 pub fn operations_write(operations: Vec<DocumentOperation>) -> WriteBatch {
     WriteBatch {
-        operations: Some(operations),
         default_metric: Some(DistanceMetric::Cosine),
-        ..WriteBatch::default()
+        ..WriteBatch::new(WriteChanges::Operations(operations))
     }
 }
 
@@ -230,7 +230,7 @@ struct OperationError {
 
 /// The kind and id of each operation, kept to describe its failure.
 pub fn labels(batch: &WriteBatch) -> Vec<(OperationKind, RawValue)> {
-    let operations = batch.operations.iter().flatten();
+    let operations = batch.operations().into_iter().flatten();
     operations
         .map(|operation| (operation.kind, operation.document.id.clone()))
         .collect()

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::engine::CopyReport;
 use crate::error::Result;
-use crate::types::document::WriteOutcome;
+use crate::types::write::WriteOutcome;
 use crate::wire::query::reply::{EmbeddingPerformance, QueryBilling};
 use crate::wire::query::views::IdView;
 

@@ -15,8 +15,9 @@ use crate::models::{TextRole, exceeds_whole_quota};
 use crate::namespace::{Namespace, View, WriteRequest};
 use crate::rows::raw;
 use crate::runtime::clock::sleep_ms;
-use crate::types::document::{Document, WriteBatch};
+use crate::types::document::Document;
 use crate::types::embedding::{Backfill, BackfillTexts, Embedding};
+use crate::types::write::{WriteBatch, WriteOrigin};
 use crate::types::{DocId, NamespaceSchema, WalSeq};
 use crate::write::rehearsal::rehearse;
 use crate::write::{self, MODEL_AUTHOR};
@@ -340,11 +341,9 @@ impl<'a> BackfillJob<'a> {
             .iter()
             .map(|stored| (stored.id.clone(), Arc::clone(&stored.text)));
         let batch = WriteBatch {
-            patches: texts.iter().zip(vectors).map(patch).collect(),
-            is_derived: true,
             author: Some(MODEL_AUTHOR.into()),
             embeddings: write::bind::embeddings_of(schema),
-            backfill: Some(Arc::new(BackfillTexts {
+            origin: WriteOrigin::Backfill(Arc::new(BackfillTexts {
                 attribute: self.target.clone(),
                 texts: pairs.collect(),
             })),
@@ -352,7 +351,7 @@ impl<'a> BackfillJob<'a> {
                 .iter()
                 .map(|stored| stored.text.len() + vector_bytes)
                 .sum(),
-            ..WriteBatch::default()
+            ..WriteBatch::patch(texts.iter().zip(vectors).map(patch).collect())
         };
         WriteRequest {
             batch: Arc::new(batch),

@@ -20,7 +20,8 @@ use crate::store::count::CountingLayer;
 use crate::store::object::ObjectBucket;
 use crate::store::{Bucket, GetOutcome, Layer, ListEntry, StoreError};
 use crate::telemetry::Metrics;
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::WriteBatch;
 use crate::types::{Clock, NamespaceName, Timestamp};
 
 const MINUTE_MS: u64 = 60_000;
@@ -166,14 +167,10 @@ impl Node {
     }
 
     async fn write_to(&self, name: &NamespaceName, id: i64) {
-        let batch = WriteBatch {
-            upserts: vec![Document {
-                id: RawValue::Int(id),
-                attributes: vec![(Arc::from("v"), RawValue::Int(id))],
-            }],
-            has_upserts: true,
-            ..WriteBatch::default()
-        };
+        let batch = WriteBatch::upsert(vec![Document {
+            id: RawValue::Int(id),
+            attributes: vec![(Arc::from("v"), RawValue::Int(id))],
+        }]);
         let written = self.engine.write(name, batch, None).await;
         written.expect("a commit");
     }

@@ -13,8 +13,8 @@ use crate::format::usage::Usage;
 use crate::models::ModelMeter;
 use crate::store::count::{RequestCounter, StoreCounts};
 use crate::store::{Bucket, CreateOutcome, GetOutcome, Layer, ListEntry, StoreError};
-use crate::types::document::WriteOutcome;
 use crate::types::lock::{Mutex, RwLock};
+use crate::types::write::WriteOutcome;
 use crate::types::{NamespaceId, NamespaceName};
 
 /// The usage of one namespace since the ledger was last taken.

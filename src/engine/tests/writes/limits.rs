@@ -28,10 +28,10 @@ fn marking(filter: Filter) -> WriteBatch {
 }
 
 fn partial(mut batch: WriteBatch) -> WriteBatch {
-    if let Some(delete) = &mut batch.delete_by_filter {
+    if let Some(delete) = &mut changes_of(&mut batch).delete_by_filter {
         delete.allow_partial = true;
     }
-    if let Some(patch) = &mut batch.patch_by_filter {
+    if let Some(patch) = &mut changes_of(&mut batch).patch_by_filter {
         patch.allow_partial = true;
     }
     batch
@@ -111,20 +111,20 @@ async fn patch_by_filter_does_not_count_what_the_same_request_deleted() {
     for (place, engine) in libraries_with(few(4)).await {
         // Deleting 0 to 3 leaves four of the patch's matches, 0 to 7.
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_904));
-        batch.patch_by_filter = marking(compare("year", CompareOp::Lt, 1_908)).patch_by_filter;
+        add_filter_patch(&mut batch, marking(compare("year", CompareOp::Lt, 1_908)));
         let outcome = write(&engine, batch).await;
         assert_eq!(numbers(&outcome.patched_ids), [4, 5, 6, 7], "{place}");
         assert!(!outcome.rows_remaining, "{place}");
         // Deleting 4 and 5 does not affect 6 to 9. Counting 20 would exceed the limit.
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_906));
-        batch.patch_by_filter = marking(compare("year", CompareOp::Gte, 1_906)).patch_by_filter;
+        add_filter_patch(&mut batch, marking(compare("year", CompareOp::Gte, 1_906)));
         write(&engine, upsert([(20, 1_920)])).await;
         let parts = ["`patch_by_filter`", "at most 4 rows"];
         must_refuse(&engine, batch.clone(), parts).await;
         write(&engine, delete(&[20])).await;
         // 4 is deleted, and only four of 5 to 9 may be patched.
         let mut batch = delete_where(compare("year", CompareOp::Eq, 1_904));
-        batch.patch_by_filter = marking(Filter::And(Vec::new())).patch_by_filter;
+        add_filter_patch(&mut batch, marking(Filter::And(Vec::new())));
         let parts = ["`patch_by_filter`", "at most 4 rows"];
         must_refuse(&engine, batch.clone(), parts).await;
         let outcome = write(&engine, partial(batch)).await;
@@ -138,7 +138,7 @@ async fn patch_by_filter_does_not_count_what_the_same_request_deleted() {
 async fn partial_delete_reports_rows_remaining_even_if_the_patch_is_complete() {
     for (place, engine) in libraries_with(few(4)).await {
         let mut batch = partial(delete_where(from_1904()));
-        batch.patch_by_filter = marking(compare("year", CompareOp::Lt, 1_902)).patch_by_filter;
+        add_filter_patch(&mut batch, marking(compare("year", CompareOp::Lt, 1_902)));
         let outcome = write(&engine, batch).await;
         assert_eq!(numbers(&outcome.deleted_ids), [4, 5, 6, 7], "{place}");
         assert_eq!(numbers(&outcome.patched_ids), [0, 1], "{place}");
@@ -188,18 +188,12 @@ async fn write_by_id_that_reads_too_many_stored_bytes_is_refused() {
         Some(DOCUMENTS as u64)
     );
     engine.flush(&name()).await.expect("a flush");
-    let holds = || Some(compare("year", CompareOp::Gte, 0).into());
+    let holds = || compare("year", CompareOp::Gte, 0);
     let ids: Vec<i64> = (0..DOCUMENTS).collect();
     for batch in [
         patches(),
-        WriteBatch {
-            upsert_condition: holds(),
-            ..upsert((0..DOCUMENTS).map(|id| (id, 1)))
-        },
-        WriteBatch {
-            delete_condition: holds(),
-            ..delete(&ids)
-        },
+        only_if(holds(), upsert((0..DOCUMENTS).map(|id| (id, 1)))),
+        only_if(holds(), delete(&ids)),
     ] {
         let error = refused(&engine, batch).await;
         assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");

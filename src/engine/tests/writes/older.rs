@@ -4,14 +4,7 @@ use super::*;
 use crate::error::Code;
 use crate::types::document::SchemaSpec;
 use crate::types::filter::ListOp;
-
-fn upsert_documents(rows: Vec<Document>) -> WriteBatch {
-    WriteBatch {
-        upserts: rows,
-        has_upserts: true,
-        ..WriteBatch::default()
-    }
-}
+use crate::types::write::CreateMode;
 
 /// Documents 1 and 2 from before the attributes `tags`, with elements, and `vector`; 3 from after it.
 async fn veterans() -> Vec<(&'static str, Engine)> {
@@ -22,7 +15,7 @@ async fn veterans() -> Vec<(&'static str, Engine)> {
             let nothing = RawValue::Array(Vec::new());
             document(id, &[("n", RawValue::Int(id)), ("tags", nothing)])
         };
-        write(&engine, upsert_documents(vec![old(1), old(2)])).await;
+        write(&engine, WriteBatch::upsert(vec![old(1), old(2)])).await;
         if place == "segment" {
             engine.flush(&name()).await.expect("a flush");
         }
@@ -35,10 +28,7 @@ async fn veterans() -> Vec<(&'static str, Engine)> {
             3,
             &[("n", RawValue::Int(3)), ("tags", tags), ("vector", numbers)],
         );
-        let batch = WriteBatch {
-            distance_metric: Some(DistanceMetric::EuclideanSquared),
-            ..upsert_documents(vec![young])
-        };
+        let batch = WriteBatch::upsert(vec![young]).with_metric(DistanceMetric::EuclideanSquared);
         write(&engine, batch).await;
         if place == "both" {
             engine.flush(&name()).await.expect("a flush");
@@ -117,10 +107,7 @@ async fn write_condition_treats_an_attribute_added_after_the_document_as_missing
             (compare("late", CompareOp::Lt, 2), vec![1, 2, 3]),
             (compare("late", CompareOp::Gte, 1), vec![3]),
         ] {
-            let batch = WriteBatch {
-                patch_condition: Some(condition.clone().into()),
-                ..marks()
-            };
+            let batch = only_if(condition.clone(), marks());
             let ids: Vec<u64> = write(&engine, batch)
                 .await
                 .patched_ids
@@ -149,18 +136,12 @@ async fn non_creating_write_to_a_missing_namespace_is_not_found() {
         patch(vec![document(1, &[("year", RawValue::Int(1))])]),
         delete_where(any()),
         patch_where(any(), &[("year", RawValue::Int(1))]),
+        WriteBatch::default().with_schema(SchemaSpec::default()),
         WriteBatch {
-            schema: Some(SchemaSpec::default()),
-            ..WriteBatch::default()
-        },
-        WriteBatch {
-            create_namespace: Some(false),
+            create_mode: CreateMode::Never,
             ..upsert([(1, 1)])
         },
-        WriteBatch {
-            delete_condition: Some(any().into()),
-            ..delete(&[1])
-        },
+        only_if(any(), delete(&[1])),
     ] {
         let shape = format!("{batch:?}");
         let error = refused(&engine, batch).await;

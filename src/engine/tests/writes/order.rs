@@ -6,10 +6,6 @@ fn mark(value: i64) -> [(&'static str, RawValue); 1] {
     [("mark", RawValue::Int(value))]
 }
 
-fn marked(value: i64) -> Option<Condition> {
-    Some(compare("mark", CompareOp::Eq, value).into())
-}
-
 fn key(key: u128) -> Option<IdempotencyKey> {
     Some(IdempotencyKey { key, body: 1 })
 }
@@ -18,26 +14,23 @@ fn key(key: u128) -> Option<IdempotencyKey> {
 async fn operations_by_id_see_the_effects_of_filter_operations_in_the_same_write() {
     for (place, engine) in libraries().await {
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_902));
-        batch.patch_by_filter = patch_where(
-            compare("year", CompareOp::Lt, 1_905),
-            &[("mark", RawValue::Int(1)), ("year", RawValue::Int(2_000))],
-        )
-        .patch_by_filter;
-        // 0 and 1 are deleted, 2 to 4 marked.
-        (batch.patches, batch.has_patches) = (
-            vec![
-                document(0, &[("title", text("gone"))]),
-                document(2, &[("title", text("two"))]),
-                document(5, &[("title", text("five"))]),
-            ],
-            true,
+        add_filter_patch(
+            &mut batch,
+            patch_where(
+                compare("year", CompareOp::Lt, 1_905),
+                &[("mark", RawValue::Int(1)), ("year", RawValue::Int(2_000))],
+            ),
         );
-        batch.patch_condition = marked(1);
-        (batch.deletes, batch.has_deletes) = ([1, 3, 6].map(RawValue::Int).to_vec(), true);
-        batch.delete_condition = marked(1);
-        let inserted = upsert([(4, 4), (7, 7), (8, 8)]);
-        (batch.upserts, batch.has_upserts) = (inserted.upserts, true);
-        batch.upsert_condition = marked(1);
+        // 0 and 1 are deleted, 2 to 4 marked.
+        let changes = changes_of(&mut batch);
+        changes.patches = Some(vec![
+            document(0, &[("title", text("gone"))]),
+            document(2, &[("title", text("two"))]),
+            document(5, &[("title", text("five"))]),
+        ]);
+        changes.deletes = Some([1, 3, 6].map(RawValue::Int).to_vec());
+        changes.upserts = Some(upsert([(4, 4), (7, 7), (8, 8)]).take_upserts());
+        changes.set_condition(compare("mark", CompareOp::Eq, 1).into());
         let outcome = write(&engine, batch).await;
         let ids = |ids: &[DocId]| ids.iter().map(number).collect::<Vec<_>>();
         assert_eq!(ids(&outcome.deleted_ids), [0, 1, 3], "{place}");
@@ -63,9 +56,9 @@ async fn operations_by_id_see_the_effects_of_filter_operations_in_the_same_write
 async fn patch_by_filter_runs_before_upserts_and_deletes_by_id() {
     for (place, engine) in libraries().await {
         let mut batch = patch_where(compare("year", CompareOp::Gte, 1_908), &mark(1));
-        let inserted = upsert([(20, 1_950)]);
-        (batch.upserts, batch.has_upserts) = (inserted.upserts, true);
-        (batch.deletes, batch.has_deletes) = (vec![RawValue::Int(9)], true);
+        let changes = changes_of(&mut batch);
+        changes.upserts = Some(upsert([(20, 1_950)]).take_upserts());
+        changes.deletes = Some(vec![RawValue::Int(9)]);
         let outcome = write(&engine, batch).await;
         assert_eq!(outcome.rows_patched, Some(2), "{place}");
         let seen = shown(&engine).await;
@@ -83,22 +76,20 @@ async fn patch_by_filter_runs_before_upserts_and_deletes_by_id() {
 async fn repeated_keyed_request_returns_its_first_outcome_though_its_condition_now_fails() {
     for (place, engine) in libraries().await {
         let year = |value: i64| compare("year", CompareOp::Eq, value);
-        let swap = || WriteBatch {
-            upsert_condition: Some(year(1_903).into()),
-            ..upsert([(3, 2_003)])
+        let swap = || only_if(year(1_903), upsert([(3, 2_003)]));
+        let patches = || {
+            only_if(
+                year(1_904),
+                patch(vec![document(4, &[("year", RawValue::Int(2_004))])]),
+            )
         };
-        let patches = || WriteBatch {
-            patch_condition: Some(year(1_904).into()),
-            ..patch(vec![document(4, &[("year", RawValue::Int(2_004))])])
-        };
-        let deletes = || WriteBatch {
-            delete_condition: Some(year(1_905).into()),
-            ..delete(&[5])
-        };
+        let deletes = || only_if(year(1_905), delete(&[5]));
         let by_filter = || {
             let mut batch = delete_where(year(1_906));
-            batch.patch_by_filter =
-                patch_where(year(1_907), &[("year", RawValue::Int(2_007))]).patch_by_filter;
+            add_filter_patch(
+                &mut batch,
+                patch_where(year(1_907), &[("year", RawValue::Int(2_007))]),
+            );
             batch
         };
         let requests: [&dyn Fn() -> WriteBatch; 4] = [&swap, &patches, &deletes, &by_filter];
@@ -139,7 +130,7 @@ async fn repeated_partial_write_still_reports_rows_remaining() {
     for (place, engine) in libraries_with(limits).await {
         let request = || {
             let mut batch = patch_where(Filter::And(Vec::new()), &mark(1));
-            if let Some(patch) = &mut batch.patch_by_filter {
+            if let Some(patch) = &mut changes_of(&mut batch).patch_by_filter {
                 patch.allow_partial = true;
             }
             batch

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::types::document::{RawAttributes, RawValue, SchemaSpec, WriteBatch};
+use crate::types::document::{RawAttributes, RawValue, SchemaSpec};
 use crate::types::embedding::{
     Backfill, EmbedChange, EmbedSpec, Embedding, EmbeddingUpdate, is_blank,
 };
+use crate::types::write::WriteBatch;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, VectorElement, limits};
 
 /// Applies the `embed` options of a request, once its attributes are in `new_schema`. Errors: `InvalidRequest`.

@@ -1,6 +1,7 @@
 //! Makes the attributes unfilterable whose texts are too long to be filtered on.
 
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, NamespaceSchema, ScalarType, limits};
 
 /// Changes the schema for `documents` in stored form, if their `write` allows that. An attribute that it declares filterable stays

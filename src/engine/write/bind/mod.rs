@@ -32,7 +32,8 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::filter::{self, BoundFilter};
 use crate::rows::{Cast, PatchedAttribute, raw};
 use crate::types::condition::Condition;
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::{CreateMode, WriteBatch, WriteOrigin};
 use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, RowSet, Timestamp};
 
 /// A write that is fully validated against its resulting schema.
@@ -92,7 +93,7 @@ pub fn bind(
     format_level: u16,
 ) -> Result<BoundWrite> {
     check_request_fields(write)?;
-    if write.must_be_first && *current_schema != NamespaceSchema::default() {
+    if write.create_mode == CreateMode::Exclusive && *current_schema != NamespaceSchema::default() {
         let message =
             "the namespace already exists: write to it, change its schema, or delete it first";
         return Err(Error::new(
@@ -101,27 +102,37 @@ pub fn bind(
             message,
         ));
     }
-    let mut new_schema = schema::declare(current_schema, write.schema.as_ref(), write.casts_lists)?;
+    let mut new_schema = schema::declare(
+        current_schema,
+        write.schema.as_ref(),
+        write.origin.is_cast(),
+    )?;
     check_prepared(&new_schema, write)?;
     let declared_schema = write.indexes_new_text.then(|| new_schema.clone());
     let normalized_write = normalize::write(&mut new_schema, write, now)?;
     let write = normalized_write.as_deref().unwrap_or(write);
+    let changes = write.documents();
     let casts = casts(current_schema, &new_schema, write);
     let ids = bind_ids(&mut new_schema, write)?;
     let mut integers = infer::InferredIntegers::default();
-    infer::infer(&mut new_schema, UPSERT_LABEL, &write.upserts, &mut integers)?;
-    long_text::unfilter(&mut new_schema, write, &write.upserts);
-    let filter_patch: Option<Document> = write.patch_by_filter.as_ref().map(|patch| Document {
+    infer::infer(
+        &mut new_schema,
+        UPSERT_LABEL,
+        write.upserts(),
+        &mut integers,
+    )?;
+    long_text::unfilter(&mut new_schema, write, write.upserts());
+    let filter_patch: Option<Document> = changes.patch_by_filter.as_ref().map(|patch| Document {
         id: RawValue::Null,
         attributes: patch.attributes.clone(),
     });
     for (label, patches) in [
-        (PATCH_LABEL, write.patches.as_slice()),
+        (PATCH_LABEL, write.patches()),
         (PATCH_BY_FILTER_LABEL, filter_patch.as_slice()),
     ] {
         infer::infer(&mut new_schema, label, patches, &mut integers)?;
         long_text::unfilter(&mut new_schema, write, patches);
-        if !write.is_derived {
+        if !write.origin.is_derived() {
             refuse_vectors(&new_schema, label, patches)?;
         }
     }
@@ -137,11 +148,11 @@ pub fn bind(
             .map(|condition| condition::bind(condition, &new_schema, first_document))
             .transpose()
     };
-    let delete_filter = write.delete_by_filter.as_ref();
+    let delete_filter = changes.delete_by_filter.as_ref();
     let delete_filter = delete_filter.map(|delete| filter::bind(&delete.filter, &new_schema));
-    let patch_filter = match (&write.patch_by_filter, &filter_patch) {
+    let patch_filter = match (&changes.patch_by_filter, &filter_patch) {
         (Some(patch), Some(document)) => {
-            let filter = if write.casts_lists {
+            let filter = if write.origin.is_cast() {
                 schema::documents_to_cast(&new_schema, &casts)
             } else {
                 filter::bind(&patch.filter, &new_schema)?
@@ -153,23 +164,23 @@ pub fn bind(
         }
         _ => None,
     };
-    let (upserts, rows) = rows::build(&new_schema, &write.upserts, ids.upserts)?;
+    let (upserts, rows) = rows::build(&new_schema, write.upserts(), ids.upserts)?;
     Ok(BoundWrite {
         schema_changed: new_schema != *current_schema,
         ids: upserts,
         bytes: crate::rows::logical_bytes(&rows),
         rows,
-        patches: bind_patches(&new_schema, PATCH_LABEL, &write.patches, ids.patches)?,
+        patches: bind_patches(&new_schema, PATCH_LABEL, write.patches(), ids.patches)?,
         deletes: ids.deletes,
         delete_filter: delete_filter.transpose()?,
         patch_filter,
         casts,
-        upsert_condition: condition(&write.upsert_condition, write.upserts.first())?,
-        patch_condition: match &write.backfill {
-            Some(texts) => Some(condition::bind_backfill(texts, &new_schema)?),
-            None => condition(&write.patch_condition, write.patches.first())?,
+        upsert_condition: condition(&changes.upsert_condition, write.upserts().first())?,
+        patch_condition: match &write.origin {
+            WriteOrigin::Backfill(texts) => Some(condition::bind_backfill(texts, &new_schema)?),
+            _ => condition(&changes.patch_condition, write.patches().first())?,
         },
-        delete_condition: condition(&write.delete_condition, None)?,
+        delete_condition: condition(&changes.delete_condition, None)?,
         schema: new_schema,
         normalized: normalized_write,
     })
@@ -188,24 +199,23 @@ fn check_request_fields(write: &WriteBatch) -> Result<()> {
             "a write needs at least one of upserts, patches, deletes and schema",
         ));
     }
-    let patches = write.has_patches || !write.patches.is_empty();
-    let deletes = write.has_deletes || !write.deletes.is_empty();
+    let changes = write.documents();
     for (condition, present, name, needed) in [
         (
-            &write.upsert_condition,
-            write.is_upserting(),
+            &changes.upsert_condition,
+            changes.upserts.is_some(),
             "upsert_condition",
             "upserts",
         ),
         (
-            &write.patch_condition,
-            patches,
+            &changes.patch_condition,
+            changes.patches.is_some(),
             "patch_condition",
             "patches",
         ),
         (
-            &write.delete_condition,
-            deletes,
+            &changes.delete_condition,
+            changes.deletes.is_some(),
             "delete_condition",
             "deletes",
         ),
@@ -218,7 +228,7 @@ fn check_request_fields(write: &WriteBatch) -> Result<()> {
         .schema
         .as_ref()
         .is_some_and(|spec| spec.id_kind.is_some());
-    if write.create_namespace == Some(true) && !declares_id {
+    if write.create_mode.flag() == Some(true) && !declares_id {
         return Err(Error::invalid(
             "`create_namespace`: expected the type of `id` in `schema`, found none",
         ));
@@ -231,7 +241,7 @@ fn casts(
     new_schema: &NamespaceSchema,
     write: &WriteBatch,
 ) -> Vec<Cast> {
-    let spec = write.schema.iter().filter(|_| write.casts_lists);
+    let spec = write.schema.iter().filter(|_| write.origin.is_cast());
     let lists = spec.flat_map(|spec| {
         lists_to_cast(current_schema, spec).chain(integers_to_widen(current_schema, spec))
     });
@@ -300,7 +310,7 @@ struct RequestIds {
 fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<RequestIds> {
     let mut kind = schema.id_kind;
     let mut seen_ids = RowSet::default();
-    seen_ids.reserve(write.upserts.len() + write.patches.len() + write.deletes.len());
+    seen_ids.reserve(write.upserts().len() + write.patches().len() + write.deletes().len());
     let mut bind = |label: &str, row: usize, id: &RawValue| -> Result<DocId> {
         let id = raw::doc_id(kind, id).map_err(|error| {
             let message = format!("{label} {row}: {}", error.message());
@@ -316,19 +326,19 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<RequestI
         Ok(id)
     };
     let upserts = write
-        .upserts
+        .upserts()
         .iter()
         .enumerate()
         .map(|(row, document)| bind(UPSERT_LABEL, row, &document.id))
         .collect::<Result<Vec<_>>>()?;
     let patches = write
-        .patches
+        .patches()
         .iter()
         .enumerate()
         .map(|(row, document)| bind(PATCH_LABEL, row, &document.id))
         .collect::<Result<Vec<_>>>()?;
     let deletes = write
-        .deletes
+        .deletes()
         .iter()
         .enumerate()
         .map(|(row, id)| bind("delete", row, id))

@@ -6,8 +6,9 @@ use super::infer::with_row_context;
 use super::nested::{self, Flattener};
 use super::{PATCH_BY_FILTER_LABEL, PATCH_LABEL, UPSERT_LABEL, expiry};
 use crate::error::{Error, Result};
-use crate::types::document::{RawAttributes, RawValue, WriteBatch};
+use crate::types::document::{RawAttributes, RawValue};
 use crate::types::system::{self, EXPIRES_AT, TTL_SECONDS};
+use crate::types::write::WriteBatch;
 use crate::types::{NamespaceSchema, RowSet, Timestamp, schema};
 
 /// Normalizes all documents of a write and extends the schema; `None` if they are in stored form already.
@@ -17,32 +18,36 @@ pub(super) fn write(
     now: Timestamp,
 ) -> Result<Option<Box<WriteBatch>>> {
     let documents = write
-        .upserts
+        .upserts()
         .iter()
-        .chain(&write.patches)
+        .chain(write.patches())
         .map(|document| &document.attributes);
+    let filter_patch = write.documents().patch_by_filter.iter();
     let mut fields = documents
-        .chain(write.patch_by_filter.iter().map(|patch| &patch.attributes))
+        .chain(filter_patch.map(|patch| &patch.attributes))
         .flatten();
     let is_stored = |(name, value): &(Arc<str>, RawValue)| {
         !name.starts_with('$') && nested::is_flat(new_schema, name, value)
     };
-    if write.is_derived || (write.ttl_seconds.is_none() && fields.all(is_stored)) {
+    if write.origin.is_derived() || (write.ttl_seconds.is_none() && fields.all(is_stored)) {
         return Ok(None);
     }
     let mut normalizer = Normalizer::new(write.ttl_seconds, now)?;
     let mut write = Box::new(write.clone());
+    let Some(changes) = write.documents_mut() else {
+        return Ok(Some(write));
+    };
     for (label, documents) in [
-        (UPSERT_LABEL, &mut write.upserts),
-        (PATCH_LABEL, &mut write.patches),
+        (UPSERT_LABEL, &mut changes.upserts),
+        (PATCH_LABEL, &mut changes.patches),
     ] {
-        for (row, document) in documents.iter_mut().enumerate() {
+        for (row, document) in documents.iter_mut().flatten().enumerate() {
             let normalize_result =
                 normalizer.apply(new_schema, &mut document.attributes, label == PATCH_LABEL);
             normalize_result.map_err(|error| with_row_context(label, row, document, &error))?;
         }
     }
-    if let Some(patch) = &mut write.patch_by_filter {
+    if let Some(patch) = &mut changes.patch_by_filter {
         let normalize_result = normalizer.apply(new_schema, &mut patch.attributes, true);
         normalize_result.map_err(|error| error.within(PATCH_BY_FILTER_LABEL))?;
     }

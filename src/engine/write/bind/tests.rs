@@ -7,7 +7,8 @@ use super::BoundWrite;
 use crate::error::{ErrorKind, Result};
 use crate::filter::raw;
 use crate::rows::{RowsBuilder, concat, row_bytes, take_rows, value_at, vector_nulls, vectors};
-use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
+use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
+use crate::types::write::WriteBatch;
 use crate::types::{
     AttributeType, DistanceMetric, DocId, IdKind, NamespaceSchema, Timestamp, Value,
 };
@@ -54,18 +55,13 @@ fn write(rows: serde_json::Value, schema: &[(&str, &str)]) -> WriteBatch {
         }
     });
     WriteBatch {
-        upserts: upserts.collect(),
-        has_upserts: true,
         schema: (!schema.is_empty()).then(|| spec(schema)),
-        ..WriteBatch::default()
+        ..WriteBatch::upsert(upserts.collect())
     }
 }
 
 fn with_metric(write: WriteBatch) -> WriteBatch {
-    WriteBatch {
-        distance_metric: Some(DistanceMetric::Cosine),
-        ..write
-    }
+    write.with_metric(DistanceMetric::Cosine)
 }
 
 fn json(text: &str) -> serde_json::Value {
@@ -305,11 +301,7 @@ fn invalid_ids_and_values_are_refused_with_a_specific_message() {
 fn write_is_refused_if_empty_or_with_a_duplicate_id_or_an_unused_upsert_condition() {
     let empty = NamespaceSchema::default();
     assert!(bind(&empty, &WriteBatch::default()).is_err());
-    let mut deletes = WriteBatch {
-        deletes: vec![RawValue::Int(1), RawValue::Int(2)],
-        has_deletes: true,
-        ..WriteBatch::default()
-    };
+    let mut deletes = WriteBatch::delete(vec![RawValue::Int(1), RawValue::Int(2)]);
     let bound = bind(&empty, &deletes).expect("deletes alone");
     assert_eq!(
         (
@@ -319,10 +311,11 @@ fn write_is_refused_if_empty_or_with_a_duplicate_id_or_an_unused_upsert_conditio
         ),
         (2, 0, false)
     );
-    deletes.upsert_condition = Some(crate::types::filter::Filter::And(Vec::new()).into());
+    let changes = deletes.documents_mut().expect("changes by id");
+    changes.upsert_condition = Some(crate::types::filter::Filter::And(Vec::new()).into());
     assert!(bind(&empty, &deletes).is_err());
     let mut both = write(json(r#"[{"id":2}]"#), &[]);
-    both.deletes = vec![RawValue::Int(2)];
+    both.documents_mut().expect("changes by id").deletes = Some(vec![RawValue::Int(2)]);
     let error = bind(&empty, &both).expect_err("one id twice");
     assert!(
         error.message().contains("delete 0: id `2` occurs twice"),
@@ -346,10 +339,7 @@ fn metric_and_dimensions_are_fixed_by_first_vector_write() {
     let schema = bind(&empty, &with_metric(write(json(first), &[])))
         .expect("binds")
         .schema;
-    let other = WriteBatch {
-        distance_metric: Some(DistanceMetric::DotProduct),
-        ..write(json(first), &[])
-    };
+    let other = write(json(first), &[]).with_metric(DistanceMetric::DotProduct);
     let error = bind(&schema, &other).expect_err("another metric");
     assert!(
         error

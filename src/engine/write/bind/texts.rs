@@ -9,9 +9,10 @@ use super::normalize::Normalizer;
 use super::{PATCH_LABEL, UPSERT_LABEL, schema};
 use crate::error::{Error, Result};
 use crate::rows::raw;
-use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
+use crate::types::document::{Document, RawAttributes, RawValue};
 use crate::types::embedding::{Embedding, is_blank};
 use crate::types::operation::OperationKind;
+use crate::types::write::{WriteBatch, WriteChanges};
 use crate::types::{DocId, NamespaceSchema, Timestamp};
 
 /// The vectors that a write lacks.
@@ -48,19 +49,15 @@ impl PendingText {
     fn place<'a>(&self, write: &'a WriteBatch) -> Option<(&'static str, usize, &'a Document)> {
         let mut row = self.position;
         for (label, documents) in [
-            (UPSERT_LABEL, &write.upserts),
-            (PATCH_LABEL, &write.patches),
+            (UPSERT_LABEL, write.upserts()),
+            (PATCH_LABEL, write.patches()),
         ] {
             match documents.get(row) {
                 Some(document) => return Some((label, row, document)),
                 None => row -= documents.len(),
             }
         }
-        Some((
-            "operation",
-            row,
-            &write.operations.as_ref()?.get(row)?.document,
-        ))
+        Some(("operation", row, &write.operations()?.get(row)?.document))
     }
 
     /// The id of its document; `None` for a patch by filter.
@@ -111,7 +108,7 @@ impl EmbeddingPlan {
         let may_be_nested = |target: &TargetPlan| {
             target.name.contains('.') || target.embedding.source.contains('.')
         };
-        let must_flatten = !write.is_derived && targets.iter().any(may_be_nested);
+        let must_flatten = !write.origin.is_derived() && targets.iter().any(may_be_nested);
         let (mut normalizer, mut flat_schema) = (Normalizer::new(None, now)?, schema.clone());
         for (position, (id, attributes, is_patch)) in documents(write).enumerate() {
             let mut attributes = Cow::Borrowed(attributes);
@@ -191,33 +188,31 @@ fn documents(
     fn parts(document: &Document, is_patch: bool) -> (Option<&RawValue>, &RawAttributes, bool) {
         (Some(&document.id), &document.attributes, is_patch)
     }
-    let operations = write.operations.iter().flatten();
-    (write.upserts.iter().map(|document| parts(document, false)))
-        .chain(write.patches.iter().map(|document| parts(document, true)))
-        .chain(
-            operations.map(|operation| {
-                parts(&operation.document, operation.kind == OperationKind::Patch)
-            }),
-        )
-        .chain(
-            write
-                .patch_by_filter
-                .iter()
-                .map(|patch| (None, &patch.attributes, true)),
-        )
+    let upserts = write.upserts().iter().map(|upsert| parts(upsert, false));
+    let patches = write.patches().iter().map(|patch| parts(patch, true));
+    let operations = write.operations().into_iter().flatten();
+    let operations = operations
+        .map(|operation| parts(&operation.document, operation.kind == OperationKind::Patch));
+    let by_filter = write.documents().patch_by_filter.iter();
+    let by_filter = by_filter.map(|patch| (None, &patch.attributes, true));
+    upserts.chain(patches).chain(operations).chain(by_filter)
 }
 
 /// The attributes of [`documents`], in the same order.
 fn documents_mut(write: &mut WriteBatch) -> Vec<&mut RawAttributes> {
-    let operations = write.operations.iter_mut().flatten();
-    (write.upserts.iter_mut().chain(&mut write.patches))
-        .chain(operations.map(|operation| &mut operation.document))
-        .map(|document| &mut document.attributes)
-        .chain(
-            write
-                .patch_by_filter
-                .iter_mut()
-                .map(|patch| &mut patch.attributes),
-        )
-        .collect()
+    match &mut write.changes {
+        WriteChanges::Documents(changes) => {
+            let documents = changes.upserts.iter_mut().chain(&mut changes.patches);
+            let by_id = documents.flatten().map(|document| &mut document.attributes);
+            let by_filter = changes.patch_by_filter.iter_mut();
+            by_id
+                .chain(by_filter.map(|patch| &mut patch.attributes))
+                .collect()
+        }
+        WriteChanges::Operations(operations) => operations
+            .iter_mut()
+            .map(|operation| &mut operation.document.attributes)
+            .collect(),
+        WriteChanges::Purge(_) => Vec::new(),
+    }
 }

@@ -7,7 +7,8 @@ use super::normalize::Normalizer;
 use super::vectors::NewVectors;
 use super::{long_text, rows, schema};
 use crate::error::Result;
-use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
+use crate::types::document::{Document, RawAttributes, RawValue};
+use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, DocId, FullText, NamespaceSchema, ScalarType, Timestamp};
 
 /// The label of a document in error messages.

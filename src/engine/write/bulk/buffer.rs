@@ -12,7 +12,7 @@ use crate::namespace::{IdempotencyKey, Namespace, NodeState};
 use crate::runtime::clock::within_ms;
 use crate::runtime::{Permit, allocator};
 use crate::store::StoreKind;
-use crate::types::document::WriteBatch;
+use crate::types::write::WriteBatch;
 use crate::types::{NamespaceName, NamespaceSchema};
 use crate::write::{bind, embed, growth};
 
@@ -263,5 +263,5 @@ fn is_plain_upsert(batch: &WriteBatch) -> bool {
         || batch.is_deleting()
         || batch.reads_documents()
         || batch.return_affected_ids;
-    !batch.upserts.is_empty() && !has_more
+    !batch.upserts().is_empty() && !has_more
 }

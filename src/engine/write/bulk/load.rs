@@ -16,7 +16,7 @@ use crate::namespace::IdempotencyKey;
 use crate::runtime::clock::sleep_ms;
 use crate::telemetry::Span;
 use crate::types::NamespaceName;
-use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::write::PaidVectors;
 use crate::write::writer::{Committer, Writer};
 

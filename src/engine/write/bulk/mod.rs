@@ -23,7 +23,7 @@ use crate::namespace::{AppendAttempt, Log, Namespace, SegmentDeletes, View, with
 use crate::runtime::{FailPoint, allocator};
 use crate::segment::SegmentReader;
 use crate::telemetry::Span;
-use crate::types::document::WriteOutcome;
+use crate::types::write::WriteOutcome;
 
 pub(crate) use self::buffer::{RunBuffer, needs_log};
 pub use self::load::BulkLoad;

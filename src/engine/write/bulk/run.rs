@@ -9,7 +9,8 @@ use crate::lsm::entry::{Author, Id16, KeyedRequest, WriteEntry};
 use crate::namespace::IdempotencyKey;
 use crate::rows;
 use crate::runtime::Permit;
-use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
+use crate::types::document::{Document, RawValue};
+use crate::types::write::{CreateMode, WriteBatch, WriteOrigin, WriteOutcome};
 use crate::types::{DocId, NamespaceSchema, RowSet, Value, WalSeq};
 use crate::write::bind::BoundWrite;
 
@@ -138,14 +139,12 @@ impl Run {
             }
         };
         WriteBatch {
-            upserts: batch.ids.iter().enumerate().map(document).collect(),
-            has_upserts: true,
-            is_derived: true,
+            origin: WriteOrigin::Rewrite,
             // A namespace that was deleted meanwhile would come back without its schema.
-            create_namespace: Some(false),
+            create_mode: CreateMode::Never,
             bytes: batch.memory_bytes as usize,
             author: self.author.clone(),
-            ..WriteBatch::default()
+            ..WriteBatch::upsert(batch.ids.iter().enumerate().map(document).collect())
         }
     }
 }

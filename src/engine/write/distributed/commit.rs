@@ -21,7 +21,7 @@ use crate::namespace::{
 use crate::read;
 use crate::rows::{self, FieldReader, Fields};
 use crate::segment::SegmentReader;
-use crate::types::document::WriteOutcome;
+use crate::types::write::WriteOutcome;
 use crate::types::{DocId, WalSeq, limits};
 
 /// Rounds that each flush the tail and then contend for a slot.

@@ -11,7 +11,7 @@ use crate::lsm::tree_build::{LoadIndexing, TaskOutput, TreeTask};
 use crate::lsm::{LoadJob, Segment};
 use crate::namespace::NodeState;
 use crate::types::NamespaceName;
-use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::write::growth;
 
 /// The loads that several workers write.

@@ -23,7 +23,7 @@ use crate::lsm::{Entry, LoadJob, State, load, vector_index};
 use crate::maintain;
 use crate::namespace::{Namespace, NodeState};
 use crate::store::create_once;
-use crate::types::document::WriteBatch;
+use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, NamespaceName, NamespaceSchema};
 
 pub(crate) use self::commit::commit_load;

@@ -12,7 +12,7 @@ use crate::maintain;
 use crate::namespace::{GrowthPermit, Namespace};
 use crate::runtime::{FailPoint, allocator};
 use crate::types::NamespaceSchema;
-use crate::types::document::WriteBatch;
+use crate::types::write::WriteBatch;
 use crate::write::bind::bind;
 use crate::write::bulk::{Batch, last_rows};
 use crate::write::growth;
@@ -52,15 +52,17 @@ impl SegmentWriter {
             match growth::reserve(&namespace.shared, &namespace.name, &self.job.schema, &batch)
                 .await
             {
-                Err(error) if error.kind() == ErrorKind::TooLarge && batch.upserts.len() > 1 => {
-                    let mut first_half = Arc::unwrap_or_clone(batch);
-                    let mut upserts = std::mem::take(&mut first_half.upserts);
-                    let second_half = WriteBatch {
-                        upserts: upserts.split_off(upserts.len() / 2),
-                        ..first_half.clone()
-                    };
-                    first_half.upserts = upserts;
-                    batches.extend([second_half, first_half].map(Arc::new));
+                Err(error) if error.kind() == ErrorKind::TooLarge && batch.upserts().len() > 1 => {
+                    let mut options = Arc::unwrap_or_clone(batch);
+                    let mut first_half = options.take_upserts();
+                    let second_half = first_half.split_off(first_half.len() / 2);
+                    for half in [second_half, first_half] {
+                        let mut batch = options.clone();
+                        if let Some(upserts) = batch.upserts_mut() {
+                            *upserts = half;
+                        }
+                        batches.push(Arc::new(batch));
+                    }
                 }
                 memory => self.add(batch, memory?).await?,
             }

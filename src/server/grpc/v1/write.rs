@@ -15,8 +15,9 @@ use crate::grpc::json::{
     check_finite, enum_value, fields, optional, required, to_json, unless_default,
 };
 use crate::grpc::proto::v1::{self as proto, operation, value};
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
 use crate::types::operation::{DocumentOperation, OperationKind};
+use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, DistanceMetric};
 
 pub(super) fn parse_write(request: proto::WriteRequest) -> Result<(String, WriteBatch)> {

@@ -16,8 +16,9 @@ use crate::grpc::json::{fields, finite, optional, to_message, unless_default, ve
 use crate::grpc::proto::vecstore as proto;
 use crate::query::request::QueryRequest;
 use crate::tenancy::existing;
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
+use crate::types::write::WriteBatch;
 
 fn admit(call: &Call, namespace: &str) -> Result<Tenant> {
     match (namespace, call.namespace_in_metadata()) {

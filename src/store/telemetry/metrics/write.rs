@@ -4,8 +4,8 @@ use prometheus::{Histogram, IntCounter};
 
 use super::{Registrar, SECONDS_BUCKETS};
 use crate::error::Result;
-use crate::types::document::WriteOutcome;
 use crate::types::system::Purge;
+use crate::types::write::WriteOutcome;
 
 /// Write requests and their rows.
 #[derive(Debug)]

@@ -270,7 +270,7 @@ fn valid_ids_are_preserved_and_wrong_kinds_and_duplicates_are_refused() {
     let error = bind(&NamespaceSchema::default(), &write(twice, &[])).expect_err("twice");
     assert!(error.message().contains("id `1` occurs twice"), "{error}");
     let mut mixed = write(json!([{"id": 1}]), &[]);
-    mixed.deletes = vec![RawValue::Int(1)];
+    mixed.documents_mut().expect("changes by id").deletes = Some(vec![RawValue::Int(1)]);
     let error = bind(&NamespaceSchema::default(), &mixed).expect_err("in two operations");
     assert!(error.message().contains("id `1` occurs twice"), "{error}");
     let mixed = json!([{"id": 1}, {"id": "1"}]);
