@@ -6,8 +6,8 @@ use bytes::Bytes;
 use elacsym::error::ErrorKind;
 use elacsym::format::segment::columns::read_all;
 use elacsym::format::segment::{
-    BlockSums, ColumnRead, Footer, FooterRef, SUM_BLOCK_BYTES, SealedSegment, SharedClusters, seal,
-    seal_at_level,
+    BlockSums, ColumnRead, Footer, FooterRef, InlineExecutor, SUM_BLOCK_BYTES, SealedSegment,
+    SharedClusters, seal, seal_at_level,
 };
 use elacsym::rows::{self, RowsBuilder};
 use elacsym::types::{
@@ -150,8 +150,14 @@ pub(crate) fn sealed() -> SealedSegment {
 }
 
 fn sealed_at_level_6() -> SealedSegment {
-    seal_at_level(&[batch()], &schema(), &SharedClusters::default(), 6)
-        .expect("the rows can be sealed")
+    seal_at_level(
+        &[batch()],
+        &schema(),
+        &SharedClusters::default(),
+        6,
+        &InlineExecutor,
+    )
+    .expect("the rows can be sealed")
 }
 
 pub(crate) fn footer_of(sealed: &SealedSegment) -> &[u8] {

@@ -9,7 +9,7 @@ const PURE: &[&str] = &[
     "format", "text",
 ];
 
-/// Names banned from pure modules: IO, clocks, randomness, the environment.
+/// Names banned from pure modules: IO, clocks, randomness, threads, the environment.
 const IMPURE: &[&str] = &[
     "tokio",
     "object_store",
@@ -25,6 +25,8 @@ const IMPURE: &[&str] = &[
     "Uuid::new_v4",
     "std::env",
     "std::fs",
+    "thread::scope",
+    "thread::spawn",
     "TcpStream",
     "TcpListener",
     "UdpSocket",

@@ -28,7 +28,7 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, IndexUpdate, Segment, SegmentId, State, indexing};
 use crate::namespace::{MissingObject, Namespace, View, is_missing};
-use crate::segment::missing;
+use crate::segment::{TwoThreadExecutor, missing};
 use crate::types::WalSeq;
 
 /// Poll interval while another node holds the claim, in milliseconds.
@@ -262,7 +262,13 @@ async fn build_claimed(
         let (segment, schema) = (Arc::clone(segment), Arc::clone(&view.schema));
         let key = key.clone();
         move || {
-            let new_index = codec::reindex(&segment, &documents, &schema, &shared_clusters)?;
+            let new_index = codec::reindex(
+                &segment,
+                &documents,
+                &schema,
+                &shared_clusters,
+                &TwoThreadExecutor,
+            )?;
             let index = codec::object_ref(key, &new_index.index);
             Ok::<_, Error>((new_index, index))
         }

@@ -13,6 +13,7 @@ use crate::format::{deletions, path};
 use crate::lsm::{BitmapLocation, DeletionUpdate, Deletions, Segment, SegmentId};
 use crate::namespace::{Namespace, SegmentDeletes, View};
 use crate::runtime::{FailPoint, failpoint};
+use crate::segment::TwoThreadExecutor;
 use crate::store::{Ownership, create_once};
 use crate::types::{NamespaceId, ObjectRef, WalSeq};
 
@@ -30,7 +31,8 @@ pub(crate) async fn seal_tail(
         let n_rows: usize = rows.iter().map(|batch| batch.num_rows()).sum();
         match n_rows {
             0 => Ok(None),
-            _ => codec::seal_at_level(&rows, &schema, &shared, format_level).map(Some),
+            _ => codec::seal_at_level(&rows, &schema, &shared, format_level, &TwoThreadExecutor)
+                .map(Some),
         }
     };
     namespace.shared.compute.run_background(work).await?

@@ -1,10 +1,11 @@
 //! Segment reads: any part of a segment's two files and of its vector indexes, fetched through the block cache and verified.
 //!
-//! Owns: footer fetching and caching, request batching, limits on bytes in flight.
+//! Owns: footer fetching and caching, request batching, limits on bytes in flight, the second thread that seals a segment.
 //! Must not know: the log, which rows are live, query semantics. Read `reader.rs` first; the encoding is in `format/segment`.
 
 mod clusters;
 mod columns;
+mod executor;
 mod id_lookup;
 mod ids;
 mod load_trigger;
@@ -40,4 +41,5 @@ pub use warm::SegmentFile;
 
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) use self::executor::TwoThreadExecutor;
 pub(crate) use self::warm::{PART_BYTES, PART_CONCURRENCY, leaves_fit, resident_leaf_bytes_max};

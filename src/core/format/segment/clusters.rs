@@ -4,12 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::panic::resume_unwind;
 use std::sync::Arc;
-use std::thread;
 
 use arrow_array::RecordBatch;
 
+use super::executor::{Halves, PairExecutor};
 use super::footer::names;
 use crate::error::Result;
 use crate::format::frame::{Cursor, corrupt};
@@ -41,10 +40,11 @@ pub(super) fn build_vector_indexes(
     chunks: &[RecordBatch],
     schema: &NamespaceSchema,
     shared: &SharedClusters,
+    executor: &dyn PairExecutor,
 ) -> BTreeMap<AttrId, Sections> {
     let vectors = schema.vectors().into_iter();
     let indexes = vectors.filter_map(|(_, attribute)| {
-        let sections = build(chunks, attribute.id, schema.metric?, shared)?;
+        let sections = build(chunks, attribute.id, schema.metric?, shared, executor)?;
         Some((attribute.id, sections))
     });
     indexes.collect()
@@ -56,6 +56,7 @@ fn build(
     attr: AttrId,
     metric: DistanceMetric,
     shared_clusters: &SharedClusters,
+    executor: &dyn PairExecutor,
 ) -> Option<Sections> {
     let vectors = Vectors::from_chunks(chunks, attr);
     if !is_indexed(vectors.rows.len() as u64, vectors.row_bytes) {
@@ -79,7 +80,7 @@ fn build(
         n_vectors,
         SEED,
         shared_clusters,
-        &TwoThreadExecutor,
+        &Halves(executor),
         read_vector,
     );
     let head = encode_head(&space, bits, &index);
@@ -102,34 +103,6 @@ fn build(
         (names::SCAN_CODES, scan),
         (names::ROW_CODES, index.codes),
     ])
-}
-
-/// Processes the two halves of a range in parallel at low priority, because ingestion waits for the result.
-struct TwoThreadExecutor;
-
-impl build::RangeExecutor for TwoThreadExecutor {
-    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
-        let midpoint = end / 2;
-        let (last, first) = in_parallel(&|| work(midpoint..end), || work(0..midpoint));
-        vec![first, last]
-    }
-}
-
-/// Runs two closures in parallel, the first on a new thread; serially if no thread can be spawned.
-pub(super) fn in_parallel<A: Send, B>(
-    spawned: &(impl Fn() -> A + Sync),
-    inline: impl FnOnce() -> B,
-) -> (A, B) {
-    thread::scope(|scope| {
-        let thread = thread::Builder::new().name("codes".to_owned());
-        let thread = thread.spawn_scoped(scope, spawned);
-        let inline = inline();
-        let spawned = match thread {
-            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Err(_) => spawned(),
-        };
-        (spawned, inline)
-    })
 }
 
 /// The non-null vectors of several chunks, densely numbered.

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::clusters::{self, SharedClusters};
 use super::columns::{self, ColumnRead};
+use super::executor::PairExecutor;
 use super::footer::{ColumnHead, Footer, Head, RowOrder};
 use super::seal::{build_head, derive};
 use super::{kinds, metadata};
@@ -47,6 +48,7 @@ pub fn reindex(
     file: &Bytes,
     schema: &NamespaceSchema,
     shared: &SharedClusters,
+    executor: &dyn PairExecutor,
 ) -> Result<RebuiltIndex> {
     verify_object(&segment.parquet, file)?;
     let key = &segment.parquet.path;
@@ -73,7 +75,7 @@ pub fn reindex(
     let chunks = columns::read_all(&mut column_read, file)?;
     let tenant = schema.tenant();
     let schema = segment_schema(id_kind, &kinds, schema);
-    let codes = clusters::build_vector_indexes(&chunks, &schema, shared);
+    let codes = clusters::build_vector_indexes(&chunks, &schema, shared, executor);
     let head = build_head(file, &chunks, &schema)?;
     let index_file = derive(file, head, &chunks, &schema, codes)?;
     let expected_size = (segment.rows, segment.logical_bytes);

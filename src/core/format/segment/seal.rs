@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::clusters::{self, SharedClusters};
 use super::dialect::Dialect;
+use super::executor::{InlineExecutor, PairExecutor, join};
 use super::footer::{
     ColumnHead, FooterDraft, Head, RowOrder, names, section_name, text_section_name,
 };
@@ -86,24 +87,25 @@ pub fn seal_with_clusters(
     schema: &NamespaceSchema,
     shared: &SharedClusters,
 ) -> Result<SealedSegment> {
-    seal_at_level(batches, schema, shared, frame::LEVEL)
+    seal_at_level(batches, schema, shared, frame::LEVEL, &InlineExecutor)
 }
 
 /// Like [`seal_with_clusters`], in the newest format that `format_level` allows. From level 6, Iceberg readers can read the
-/// Parquet file.
+/// Parquet file. The files do not depend on `executor`.
 pub fn seal_at_level(
     batches: &[RecordBatch],
     schema: &NamespaceSchema,
     shared: &SharedClusters,
     format_level: u16,
+    executor: &dyn PairExecutor,
 ) -> Result<SealedSegment> {
     let chunks = sort::sort_by_id(batches, schema)?;
     let write_parquet = || write_documents(&chunks, schema, format_level);
-    let build_codes = || clusters::build_vector_indexes(&chunks, schema, shared);
+    let build_codes = || clusters::build_vector_indexes(&chunks, schema, shared, executor);
     let (codes, documents) = if schema.vectors().is_empty() {
         (build_codes(), write_parquet())
     } else {
-        clusters::in_parallel(&build_codes, write_parquet)
+        join(executor, build_codes, write_parquet)
     };
     finish(documents?, &chunks, schema, codes)
 }
@@ -116,14 +118,15 @@ pub struct SegmentDraft {
 }
 
 impl SegmentDraft {
-    /// Sorts and indexes rows without log positions. Arguments and errors: as [`seal_with_clusters`].
+    /// Sorts and indexes rows without log positions. Arguments and errors: as [`seal_at_level`].
     pub fn new(
         batches: &[RecordBatch],
         schema: &NamespaceSchema,
         shared: &SharedClusters,
+        executor: &dyn PairExecutor,
     ) -> Result<Self> {
         let chunks = sort::sort_by_id(batches, schema)?;
-        let codes = clusters::build_vector_indexes(&chunks, schema, shared);
+        let codes = clusters::build_vector_indexes(&chunks, schema, shared, executor);
         Ok(Self { chunks, codes })
     }
 

@@ -23,7 +23,7 @@ use crate::maintain::vector_index::MovedRows;
 use crate::namespace::{Namespace, View, with_segment_context};
 use crate::runtime::FailPoint;
 use crate::runtime::clock::sleep_ms;
-use crate::segment::SegmentReader;
+use crate::segment::{SegmentReader, TwoThreadExecutor};
 use crate::store::cache::{Purpose, ScanShare};
 use crate::types::{AttrId, WalSeq};
 
@@ -198,7 +198,8 @@ async fn build_output(
     let rows = output_plan.rows();
     let shared = clusters_to_share(namespace, view, rows).await;
     let format_level = namespace.shared.options.format_level;
-    let seal = move || codec::seal_at_level(&batches, &schema, &shared, format_level);
+    let seal =
+        move || codec::seal_at_level(&batches, &schema, &shared, format_level, &TwoThreadExecutor);
     let sealed_segment = namespace.shared.compute.run_background(seal).await??;
     if sealed_segment.rows == rows {
         Ok(sealed_segment)

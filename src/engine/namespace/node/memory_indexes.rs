@@ -16,7 +16,7 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::path::{self, KeyKind};
 use crate::format::segment::{self as codec, RebuiltIndex, SharedClusters};
 use crate::lsm::{Segment, State};
-use crate::segment::missing;
+use crate::segment::{TwoThreadExecutor, missing};
 use crate::store::{Bucket, GetOutcome, Layer, ObjectData, StoreError};
 use crate::types::lock::Mutex;
 use crate::types::{NamespaceSchema, ObjectRef};
@@ -197,7 +197,13 @@ impl NodeState {
         let documents = documents.ok_or_else(|| missing(key))?;
         let (segment, schema) = (Arc::clone(segment), Arc::clone(schema));
         let build = move || {
-            let new_index = codec::reindex(&segment, &documents, &schema, &SharedClusters::new())?;
+            let new_index = codec::reindex(
+                &segment,
+                &documents,
+                &schema,
+                &SharedClusters::new(),
+                &TwoThreadExecutor,
+            )?;
             let original_path = segment.index.path.clone();
             let mut file = codec::object_ref(String::new(), &new_index.index);
             // Caches rely on a key never having two contents.

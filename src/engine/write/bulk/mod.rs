@@ -21,7 +21,7 @@ use crate::lsm::{ApplyOutcome, DeletionUpdate, Entry, State};
 use crate::maintain::{self, ClaimOutcome};
 use crate::namespace::{AppendAttempt, Log, Namespace, SegmentDeletes, View, with_segment_context};
 use crate::runtime::{FailPoint, allocator};
-use crate::segment::SegmentReader;
+use crate::segment::{SegmentReader, TwoThreadExecutor};
 use crate::telemetry::Span;
 use crate::types::write::WriteOutcome;
 
@@ -35,7 +35,12 @@ pub(crate) async fn draft_segment(namespace: &Namespace, run: &Arc<Run>) -> Resu
     let run = Arc::clone(run);
     let draft = move || {
         allocator::purge();
-        SegmentDraft::new(&last_rows(&run.batches)?, &run.schema, &clusters)
+        SegmentDraft::new(
+            &last_rows(&run.batches)?,
+            &run.schema,
+            &clusters,
+            &TwoThreadExecutor,
+        )
     };
     namespace.shared.compute.run_background(draft).await?
 }

@@ -11,6 +11,7 @@ use crate::lsm::{LoadJob, Segment};
 use crate::maintain;
 use crate::namespace::{GrowthPermit, Namespace};
 use crate::runtime::{FailPoint, allocator};
+use crate::segment::TwoThreadExecutor;
 use crate::types::NamespaceSchema;
 use crate::types::write::WriteBatch;
 use crate::write::bind::bind;
@@ -110,7 +111,12 @@ impl SegmentWriter {
         let stored_schema = namespace.shared.options.stored_schema(&schema);
         let format_level = namespace.shared.options.format_level;
         let seal = move || {
-            let draft = SegmentDraft::new(&last_rows(&batches)?, &schema, &clusters)?;
+            let draft = SegmentDraft::new(
+                &last_rows(&batches)?,
+                &schema,
+                &clusters,
+                &TwoThreadExecutor,
+            )?;
             drop(batches);
             allocator::purge();
             // The position of the commit is unknown. That of the claim tells these versions from all others just as well.

@@ -54,7 +54,14 @@ fn ids_above_i64_max_are_stored_as_negative_with_valid_statistics_and_order() {
         builder.push_row(DocId::Uint(id), &[]).unwrap();
     }
     let batches = [builder.finish().unwrap().1];
-    let sealed = seal_at_level(&batches, &schema, &SharedClusters::default(), 6).unwrap();
+    let sealed = seal_at_level(
+        &batches,
+        &schema,
+        &SharedClusters::default(),
+        6,
+        &InlineExecutor,
+    )
+    .unwrap();
 
     let reader = ParquetRecordBatchReaderBuilder::try_new(sealed.parquet.clone()).unwrap();
     let Some(Statistics::Int64(bounds)) = reader.metadata().row_group(0).column(0).statistics()

@@ -202,8 +202,14 @@ fn sample_at_level(
 ) -> Sample {
     let schema = schema(kind, attributes);
     let batches = batches(&schema, n_rows, 700, seed);
-    let sealed =
-        seal_at_level(&batches, &schema, &SharedClusters::default(), format_level).unwrap();
+    let sealed = seal_at_level(
+        &batches,
+        &schema,
+        &SharedClusters::default(),
+        format_level,
+        &InlineExecutor,
+    )
+    .unwrap();
     let joined = rows::concat(&batches, &schema).unwrap();
     let ids = rows::ids_of(rows::id_column(&joined));
     let mut order: Vec<u32> = (0..joined.num_rows() as u32).collect();

@@ -109,8 +109,14 @@ fn ten_rows_decode_ten_small_pages_whatever_the_size_of_their_texts() {
         let ids: Vec<DocId> = (0..n_rows).map(|row| id(IdKind::Uuid, row)).collect();
         let columns = vec![rows::id_array(IdKind::Uuid, &ids).unwrap(), Arc::new(texts)];
         let batch = RecordBatch::try_new(rows::arrow_schema(&schema), columns).unwrap();
-        let sealed =
-            seal_at_level(&[batch], &schema, &SharedClusters::new(), FINE_GRAIN_LEVEL).unwrap();
+        let sealed = seal_at_level(
+            &[batch],
+            &schema,
+            &SharedClusters::new(),
+            FINE_GRAIN_LEVEL,
+            &InlineExecutor,
+        )
+        .unwrap();
         let footer = Footer::open("idx", &sealed.footer, footer_bytes(&sealed)).unwrap();
         let rows = Vec::from_iter((0..10).map(|index| (index * n_rows / 10) as u32));
         let columns = (&attrs(&schema)[..], false);

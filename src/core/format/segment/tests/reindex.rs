@@ -44,6 +44,7 @@ fn again(sealed: &SealedSegment, schema: &NamespaceSchema) -> crate::error::Resu
         &sealed.parquet,
         schema,
         &SharedClusters::default(),
+        &InlineExecutor,
     )
 }
 
@@ -130,7 +131,14 @@ fn reindex_refuses_parquet_with_wrong_hash_or_length() {
     flipped[9] ^= 1;
     let short = old.parquet.slice(1..);
     for (bytes, part) in [(Bytes::from(flipped), "hash"), (short, "length")] {
-        let error = reindex(&named(&old), &bytes, &all, &SharedClusters::default()).unwrap_err();
+        let error = reindex(
+            &named(&old),
+            &bytes,
+            &all,
+            &SharedClusters::default(),
+            &InlineExecutor,
+        )
+        .unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Corrupted);
         assert!(error.message().contains(part), "{error}");
     }
@@ -150,7 +158,14 @@ fn reindex_refuses_segment_with_wrong_row_count_or_size() {
         ..right
     };
     for segment in [rows, bytes] {
-        let error = reindex(&segment, &old.parquet, &all, &SharedClusters::default()).unwrap_err();
+        let error = reindex(
+            &segment,
+            &old.parquet,
+            &all,
+            &SharedClusters::default(),
+            &InlineExecutor,
+        )
+        .unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Corrupted, "{error}");
     }
 }
