@@ -11,7 +11,9 @@ const ACYCLIC_FOLDERS: &[&str] = &[
     "src/api/service/",
     "src/api/wire/",
     "src/engine/db/",
+    "src/engine/namespace/",
     "src/engine/read/",
+    "src/types/types/",
 ];
 
 /// A module, as the segments of its path in the repository: `src api wire json`.

@@ -192,7 +192,11 @@ fn flushed_view(namespace: &Namespace, state: &State, seq: WalSeq) -> View {
         seq,
         ..state.clone()
     }));
-    View::from_log(&log, Some(&namespace.view()), &namespace.shared)
+    View::from_log(
+        &log,
+        Some(&namespace.view()),
+        &namespace.shared.index_storage(),
+    )
 }
 
 async fn store_tag(

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::due::DueAfterCommit;
-use super::log::{Log, LogGuard};
+use super::guard::LogGuard;
+use super::log::Log;
 use crate::boxed;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::wal::Body;

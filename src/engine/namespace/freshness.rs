@@ -7,14 +7,16 @@
 //! probes, and yields first so that its other requests can join. While none does, it yields only now and then.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, ThreadId};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
 use tokio::sync::oneshot;
 
-use super::handle::{Namespace, not_found};
+use super::errors::not_found;
+use super::handle::Namespace;
+use super::probe_rounds::{LatestRound, ProbeResult};
 use super::view::View;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::state::Lifecycle;
@@ -24,43 +26,9 @@ use crate::runtime::defer::after_ready_tasks;
 use crate::store::StoreKind;
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
-use crate::types::lock::Mutex;
 use crate::wal::ProbeOutcome;
 
-type ProbeResult = Result<Arc<View>, Arc<Error>>;
 type ProbeRound = Shared<BoxFuture<'static, ProbeResult>>;
-
-/// Probes in a row that served one reader each, after which only one in so many waits for others. The yield costs a system call,
-/// and a second poll of the whole request.
-const UNSHARED_ROUNDS_PER_YIELD: u64 = 16;
-
-/// The shared probes of a namespace.
-#[derive(Debug, Default)]
-pub(crate) struct ProbeRounds {
-    /// The latest probes, possibly still in flight.
-    latest_rounds: Mutex<Vec<LatestRound>>,
-    /// The probes that were created since a reader last joined one.
-    n_unshared: AtomicU64,
-    /// The delayed probe that followers wait for.
-    poll: Mutex<Option<WeakShared<BoxFuture<'static, ProbeResult>>>>,
-}
-
-impl ProbeRounds {
-    /// Whether the latest probe should wait for more readers.
-    fn expects_readers(&self) -> bool {
-        let n_unshared = self.n_unshared.load(Ordering::Relaxed);
-        n_unshared < UNSHARED_ROUNDS_PER_YIELD
-            || n_unshared.is_multiple_of(UNSHARED_ROUNDS_PER_YIELD)
-    }
-}
-
-#[derive(Debug)]
-struct LatestRound {
-    /// The thread whose readers it serves; `None` for all.
-    thread: Option<ThreadId>,
-    has_begun: Arc<AtomicBool>,
-    round: WeakShared<BoxFuture<'static, ProbeResult>>,
-}
 
 impl Namespace {
     /// Returns a view that satisfies `consistency`.

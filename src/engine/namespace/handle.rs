@@ -6,22 +6,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::deletes::DeletedRows;
-use super::dirty::DirtyTracker;
-use super::freshness::ProbeRounds;
+use super::bookkeeping::{Activity, CachedThesaurus, DelegatedJobs, MeasuredSegments};
+use super::contention::Contention;
+use super::delete_cache::DeletedRows;
+use super::dirty_notes::DirtyTracker;
 use super::jobs::{Builder, Collector, Compactor, Flusher, TailTexts, VectorBuilder};
 use super::log::Log;
 use super::node::Account;
 use super::node::NodeState;
+use super::probe_rounds::ProbeRounds;
 use super::queue::CommitQueue;
-use super::sharing::DelegatedJobs;
-use super::sizes::MeasuredSegments;
-use super::thesaurus::CachedThesaurus;
-use super::turns::Contention;
-use super::usage::Activity;
 use super::view::View;
 use crate::ThreadSafe;
-use crate::error::{Code, Error, ErrorKind, Fact};
 use crate::fleet::Balance;
 use crate::lsm::State;
 use crate::telemetry::Links;
@@ -41,7 +37,7 @@ pub(crate) struct Namespace {
     /// `None` after an unresolved outcome. The next use reopens the log from the bucket.
     pub(super) log: AsyncMutex<Option<Log>>,
     view: ArcSwap<View>,
-    pub(super) queue: CommitQueue,
+    pub(crate) queue: CommitQueue,
     pub(super) contention: Contention,
     pub(super) delegated_jobs: DelegatedJobs,
     pub(super) balance: Mutex<Balance>,
@@ -79,7 +75,7 @@ impl Namespace {
     ) -> Arc<Self> {
         let now = shared.clock.monotonic_ms();
         let namespace = Arc::new(Self {
-            view: ArcSwap::from_pointee(View::from_log(&log, None, &shared)),
+            view: ArcSwap::from_pointee(View::from_log(&log, None, &shared.index_storage())),
             log: AsyncMutex::new(Some(log)),
             queue: CommitQueue::default(),
             contention: Contention::default(),
@@ -152,7 +148,11 @@ impl Namespace {
     /// Publishes a view of the log's current state.
     pub(crate) fn publish(&self, log: &Log) -> Arc<View> {
         let previous_view = self.view();
-        let view = Arc::new(View::from_log(log, Some(&previous_view), &self.shared));
+        let view = Arc::new(View::from_log(
+            log,
+            Some(&previous_view),
+            &self.shared.index_storage(),
+        ));
         let replaced_view = self.view.swap(Arc::clone(&view));
         self.update_tail_gauges(
             replaced_view.tail.live_rows,
@@ -196,23 +196,4 @@ impl Drop for Namespace {
         gauges.tail_bytes.sub(view.tail.memory_bytes as i64);
         self.set_debt(0);
     }
-}
-
-/// The error for a namespace that does not exist.
-pub(crate) fn not_found(name: &NamespaceName) -> Error {
-    Error::new(
-        ErrorKind::NotFound,
-        Code::NamespaceNotFound,
-        format!("namespace `{name}` was not found"),
-    )
-    .with_fact(Fact::Namespace(name.to_string()))
-}
-
-/// The error for a change to a read-only namespace.
-pub(crate) fn read_only() -> Error {
-    Error::new(
-        ErrorKind::InvalidRequest,
-        Code::NamespaceReadOnly,
-        "the namespace is read-only: to allow writes, update its metadata with `\"read_only\": false`",
-    )
 }

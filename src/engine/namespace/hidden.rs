@@ -5,8 +5,8 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::TryStreamExt;
 
+use super::errors::with_segment_context;
 use super::handle::Namespace;
-use super::lost::with_segment_context;
 use super::node::SEGMENT_CONCURRENCY;
 use super::view::View;
 use super::visibility::Visibility;

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::errors::{is_missing, with_segment_context};
 use super::handle::Namespace;
 use super::past::not_retained;
 use super::view::View;
 use crate::boxed;
-use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::error::{Error, Fact, Result};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Segment, SegmentId};
 use crate::query::reply::Degradation;
@@ -23,11 +24,6 @@ pub(crate) enum MissingObject {
     Replaced(Arc<View>),
     /// The newer state still references it: data is lost.
     Lost(Error),
-}
-
-/// Whether an error reports a missing object.
-pub(crate) fn is_missing(error: &Error) -> bool {
-    error.code() == Code::ObjectMissing
 }
 
 impl Namespace {
@@ -80,17 +76,6 @@ pub(crate) fn classify_missing(error: Error, newest_view: &Arc<View>) -> Missing
     .with_fact(Fact::Found("none".into()))
     .with_source(error);
     MissingObject::Lost(with_segment_context(lost_error, segment))
-}
-
-/// Attaches the segment id to a corruption or missing-object error. Other errors pass through.
-pub(crate) fn with_segment_context(error: Error, segment: &Segment) -> Error {
-    let is_object_error = error.kind() == ErrorKind::Corrupted || is_missing(&error);
-    let has_segment = error.segment().is_some();
-    if is_object_error && !has_segment {
-        error.with_fact(Fact::Segment(segment.id))
-    } else {
-        error
-    }
 }
 
 /// The segment of a view that an error is about.

@@ -1,25 +1,34 @@
 //! An open namespace, and the state that the namespaces of a node share.
 //!
 //! Owns: the log in memory, appends, views and their freshness, the bookkeeping of jobs. Must not know: name records, how queries
-//! and writes are evaluated, how jobs run. Read `handle.rs` first, then `log.rs` and `append.rs`.
+//! and writes are evaluated, how jobs run. Read `handle.rs` first, then `guard.rs` and `append.rs`.
 
 mod append;
+mod bookkeeping;
 mod chunk_text;
+mod contention;
+mod delete_cache;
 mod deletes;
 mod dirty;
+mod dirty_notes;
 mod dropped;
 mod due;
+mod errors;
 mod freshness;
+mod guard;
 mod handle;
 mod hidden;
 mod jobs;
 mod log;
 mod lost;
+mod merge_debt;
 mod node;
 mod open;
 mod options;
 mod past;
+mod past_views;
 mod prefetch;
+mod probe_rounds;
 mod queue;
 mod results;
 mod sharing;
@@ -34,20 +43,19 @@ mod visibility;
 pub(crate) use self::append::{AppendAttempt, ensure_effective};
 pub(crate) use self::chunk_text::ChunkText;
 pub(crate) use self::deletes::SegmentDeletes;
-pub use self::dirty::DirtyNote;
 pub(crate) use self::dirty::flushed_seq_if_dirty;
+pub use self::dirty_notes::DirtyNote;
 pub(crate) use self::dropped::{is_purge, purge_marker_time};
 pub(crate) use self::due::{DueAfterCommit, DueOnRead, ReportDue};
-pub(crate) use self::handle::{Namespace, not_found, read_only};
+pub(crate) use self::errors::{is_missing, not_found, read_only, with_segment_context};
+pub(crate) use self::guard::LogGuard;
+pub(crate) use self::handle::Namespace;
 pub use self::jobs::RecentMerges;
 pub(crate) use self::jobs::{
     BackgroundJob, CLAIM_TIMEOUT_MS_MAX, Claims, CompactionScope, Flusher,
 };
-pub(crate) use self::log::{Log, LogGuard};
-pub(crate) use self::lost::{
-    MissingObject, RESTARTS_MAX, classify_missing, degraded, is_missing, segment_in,
-    with_segment_context,
-};
+pub(crate) use self::log::Log;
+pub(crate) use self::lost::{MissingObject, RESTARTS_MAX, classify_missing, degraded, segment_in};
 pub use self::node::{Creation, CreationGuard, with_creation_guard};
 pub(crate) use self::node::{
     GrowthPermit, HistoryBudget, NodeState, RecallFloor, SEGMENT_CONCURRENCY,

@@ -15,80 +15,7 @@ use crate::lsm::state::Lifecycle;
 use crate::lsm::{Rotation, Snapshot, State};
 use crate::manifest;
 use crate::query::request::{AsOf, Point};
-use crate::types::lock::Mutex;
-use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
-
-/// Time for which an unused state stays cached, milliseconds.
-const VIEW_TTL_MS: u64 = 5 * 60 * 1_000;
-/// Maximum cached states.
-const VIEWS_MAX: usize = 64;
-
-/// The views that a node caches for pagination, most recently used last.
-#[derive(Debug)]
-pub(crate) struct PastViews {
-    views: Mutex<Vec<CachedView>>,
-    /// Limit on the total bytes of their tails.
-    bytes_max: u64,
-}
-
-#[derive(Debug)]
-struct CachedView {
-    namespace: NamespaceId,
-    view: Arc<View>,
-    used_at_ms: u64,
-}
-
-impl PastViews {
-    /// Creates a cache for up to `bytes_max` of tails. A shared tail is counted once per view.
-    pub(crate) fn new(bytes_max: u64) -> Self {
-        Self {
-            views: Mutex::default(),
-            bytes_max,
-        }
-    }
-
-    fn get(&self, namespace: NamespaceId, seq: WalSeq, now_ms: u64) -> Option<Arc<View>> {
-        let mut views = self.views.lock();
-        let is_match =
-            |cached: &CachedView| cached.namespace == namespace && cached.view.seq == seq;
-        let index = views.iter().position(is_match)?;
-        let mut entry = views.remove(index);
-        entry.used_at_ms = now_ms;
-        let view = Arc::clone(&entry.view);
-        views.push(entry);
-        Some(view)
-    }
-
-    /// Evicts views that have not been used recently.
-    pub(crate) fn expire(&self, now_ms: u64) {
-        let is_used = |cached: &CachedView| now_ms.saturating_sub(cached.used_at_ms) < VIEW_TTL_MS;
-        self.views.lock().retain(is_used);
-    }
-
-    fn keep(&self, namespace: NamespaceId, view: &Arc<View>, now_ms: u64) {
-        self.expire(now_ms);
-        let mut views = self.views.lock();
-        views.retain(|cached| cached.namespace != namespace || cached.view.seq != view.seq);
-        views.push(CachedView {
-            namespace,
-            view: Arc::clone(view),
-            used_at_ms: now_ms,
-        });
-        let mut bytes = 0_u64;
-        let fits_budget = |cached: &&CachedView| {
-            bytes = bytes.saturating_add(cached.view.tail.memory_bytes);
-            bytes <= self.bytes_max
-        };
-        let n_fitting = views
-            .iter()
-            .rev()
-            .take(VIEWS_MAX)
-            .take_while(fits_budget)
-            .count();
-        let n_evicted = views.len() - n_fitting;
-        views.drain(..n_evicted);
-    }
-}
+use crate::types::{NamespaceName, Timestamp, WalSeq};
 
 impl Namespace {
     /// Returns the view at a point, given a sufficiently fresh `newest_view`. Errors: as `view_as_of`; `NotFound` for a snapshot.
@@ -115,7 +42,11 @@ impl Namespace {
         match self.position_of(point, &newest_view).await? {
             AsOf { seq: WalSeq(0), .. } => {
                 let empty_log = Log::flushed(Arc::new(State::initial(Rotation::default())));
-                Ok(Arc::new(View::from_log(&empty_log, None, &self.shared)))
+                Ok(Arc::new(View::from_log(
+                    &empty_log,
+                    None,
+                    &self.shared.index_storage(),
+                )))
             }
             as_of => self.view_as_of(as_of, newest_view).await,
         }
@@ -305,7 +236,11 @@ impl Namespace {
     /// Builds and caches the view of a historical log.
     fn past_view(&self, log: &Log, newest_view: &View) -> Arc<View> {
         self.shared.metrics.query.past_states_total.inc();
-        let view = Arc::new(View::from_log(log, Some(newest_view), &self.shared));
+        let view = Arc::new(View::from_log(
+            log,
+            Some(newest_view),
+            &self.shared.index_storage(),
+        ));
         self.cache_past_view(&view);
         view
     }

@@ -6,7 +6,6 @@ use std::sync::atomic::AtomicU32;
 
 use tokio::sync::oneshot;
 
-use super::handle::Namespace;
 use super::node::GrowthPermit;
 use crate::error::{Error, Result};
 use crate::lsm::entry::Id16;
@@ -14,7 +13,7 @@ use crate::peers::Peer;
 use crate::telemetry::Span;
 use crate::types::lock::Mutex;
 use crate::types::write::{WriteBatch, WriteOutcome};
-use crate::types::{DocId, limits};
+use crate::types::{DocId, NamespaceName, limits};
 
 /// Hashes of a request's `Idempotency-Key` and of its body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -70,14 +69,18 @@ struct QueueState {
     is_committing: bool,
 }
 
-impl Namespace {
+impl CommitQueue {
     /// Adds a request; `true` if the caller must start the committing task.
-    pub(crate) fn enqueue(&self, request: WriteRequest, reply: WriteReply) -> Result<bool> {
-        let mut queue = self.queue.0.lock();
+    pub(crate) fn enqueue(
+        &self,
+        name: &NamespaceName,
+        request: WriteRequest,
+        reply: WriteReply,
+    ) -> Result<bool> {
+        let mut queue = self.0.lock();
         if queue.requests.len() >= limits::WRITE_QUEUE_MAX {
             return Err(Error::unavailable(format!(
-                "namespace `{}` is at its limit of {} queued writes",
-                self.name,
+                "namespace `{name}` is at its limit of {} queued writes",
                 limits::WRITE_QUEUE_MAX
             ))
             .with_retry_after_ms(1_000));
@@ -88,7 +91,7 @@ impl Namespace {
 
     /// Returns requests of the last group to the front of the queue, in their order.
     pub(crate) fn put_back(&self, requests: Vec<(WriteRequest, WriteReply)>) {
-        let mut queue = self.queue.0.lock();
+        let mut queue = self.0.lock();
         for request in requests.into_iter().rev() {
             queue.requests.push_front(request);
         }
@@ -96,7 +99,7 @@ impl Namespace {
 
     /// Takes the requests of the next commit. `None` tells the committing task to end.
     pub(crate) fn next_group(&self) -> Option<(Arc<[WriteRequest]>, Vec<WriteReply>)> {
-        let mut queue = self.queue.0.lock();
+        let mut queue = self.0.lock();
         let mut requests = Vec::new();
         let mut replies = Vec::new();
         let mut bytes = 0;

@@ -1,6 +1,5 @@
 //! The work on a namespace that other servers do: background jobs, and shares of its searches.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::handle::Namespace;
@@ -11,14 +10,9 @@ use crate::lsm::settings;
 use crate::peers::Shards;
 use crate::runtime::clock::within_ms;
 use crate::segment::{VectorIndexReader, leaves_fit};
-use crate::types::lock::Mutex;
 
 /// The time after which an indexer is reminded of a job that is still due, milliseconds.
 const REMINDER_MS: u64 = 1_000;
-
-/// The monotonic time at which each job was last sent.
-#[derive(Debug, Default)]
-pub(super) struct DelegatedJobs(Mutex<BTreeMap<DelegatedJob, u64>>);
 
 impl Namespace {
     /// Leaves a job to the namespace's indexer. Returns `false` if this server must do it.

@@ -3,23 +3,22 @@
 //! A segment records only the bytes of all its rows, so those of its deleted rows are read from its file: once, and only where a
 //! quota decides by them or they are few.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
 
-use super::deletes::row_count;
+use super::bookkeeping::{Deletions, Measurement};
+use super::delete_cache::row_count;
+use super::errors::with_segment_context;
 use super::handle::Namespace;
-use super::lost::with_segment_context;
 use super::view::View;
 use crate::boxed;
 use crate::error::Result;
 use crate::filter::RowMask;
-use crate::lsm::{Checkpoint, Segment, SegmentId};
+use crate::lsm::{Checkpoint, Segment};
 use crate::rows;
 use crate::segment::{SegmentBatch, SegmentReader};
 use crate::store::cache::{Purpose, ScanShare};
-use crate::types::lock::Mutex;
 use crate::types::quota::Footprint;
 use crate::types::{AttrId, NamespaceName};
 
@@ -36,19 +35,6 @@ pub(crate) enum SizeBasis {
     /// Reads them.
     Exact,
 }
-
-/// The deletions that a measured set of rows leaves out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Deletions {
-    Flushed,
-    All,
-}
-
-/// The last measured rows of each segment, and their bytes. The next measurement reads only the difference.
-#[derive(Debug, Default)]
-pub(super) struct MeasuredSegments(Mutex<BTreeMap<(SegmentId, Deletions), Measurement>>);
-
-type Measurement = (Arc<RowMask>, u64);
 
 impl Namespace {
     /// Returns the size of a view, as quotas count it. Its bytes are exact if a quota limits them. Cancel safe.

@@ -1,19 +1,15 @@
 //! The synonyms of a namespace, analyzed once for all its searches and kept in the node's cache.
 
 use std::hash::Hash;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use tokio::sync::Mutex;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::{Namespace, View};
+use super::handle::Namespace;
+use super::view::View;
 use crate::error::Result;
 use crate::lsm::settings::SYNONYMS;
 use crate::query::search::synonyms::{self, Thesaurus};
-
-/// The thesaurus that was last made, with its key in the cache. Concurrent searches share it even if the cache has dropped it.
-#[derive(Debug, Default)]
-pub(super) struct CachedThesaurus(Mutex<(Arc<str>, Weak<Thesaurus>)>);
 
 impl Namespace {
     /// The thesaurus of a view; `None` without synonyms. Errors: as [`synonyms::decode`]. Cancel safe.

@@ -4,10 +4,10 @@
 //! and a server that commits without a pause looks at that queue, and joins it too if it finds another.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
-use super::log::LogGuard;
-use super::node::NodeState;
+use super::contention::QueueMarker;
+use super::guard::LogGuard;
 use crate::boxed;
 use crate::error::Result;
 use crate::fleet::records::QueuePlace;
@@ -25,42 +25,6 @@ const PAUSE_FACTOR: u64 = 4;
 /// The wait of the first in the queue after a lost slot, so that its attempts last until the winner has looked.
 const RETRY_MS: u64 = 25;
 const WAIT_MS_MAX: u64 = 10_000;
-
-/// The signs of contention for one log.
-#[derive(Debug, Default)]
-pub(super) struct Contention {
-    has_waiters: Arc<AtomicBool>,
-    /// Monotonic times.
-    busy_until_us: AtomicU64,
-    next_check_ms: AtomicU64,
-}
-
-/// The standing of one commit.
-#[derive(Debug, Default)]
-pub(super) struct Turn {
-    n_lost: u32,
-    marker: Option<QueueMarker>,
-}
-
-/// A place in the queue, given up on drop.
-#[derive(Debug)]
-struct QueueMarker {
-    shared: Arc<NodeState>,
-    key: String,
-}
-
-impl Drop for QueueMarker {
-    fn drop(&mut self) {
-        let (bucket, key) = (
-            Arc::clone(&self.shared.bucket),
-            std::mem::take(&mut self.key),
-        );
-        // After a failure the next in the queue deletes it.
-        self.shared
-            .tasks
-            .spawn(async move { drop(bucket.delete(&key).await) });
-    }
-}
 
 impl LogGuard<'_> {
     /// Waits for this server's turn, if others contend for the log. Returns whether the log has grown meanwhile.

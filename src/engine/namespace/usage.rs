@@ -5,14 +5,9 @@ use crate::format::wal::HEADER_BYTES;
 use crate::lsm::Segment;
 use crate::lsm::state::Lifecycle;
 use crate::telemetry::metrics::usage::{Requests, Tally, Usage};
-use crate::types::lock::Mutex;
 
 /// Half-life of a request's weight in a namespace's recent activity.
 const ACTIVITY_HALF_LIFE_MS: f64 = 300_000.0;
-
-/// The requests to a namespace, and the monotonic time of the last one.
-#[derive(Debug, Default)]
-pub(crate) struct Activity(Mutex<(Requests, u64)>);
 
 fn decay_requests((requests, last_ms): (Requests, u64), now_ms: u64) -> Requests {
     let half_lives = now_ms.saturating_sub(last_ms) as f64 / ACTIVITY_HALF_LIFE_MS;

@@ -7,13 +7,12 @@ use tokio::sync::OnceCell;
 
 use super::jobs::CompactionScope;
 use super::log::Log;
-use super::node::NodeState;
 use super::options::{Compaction, EngineOptions};
 use super::visibility::Visibility;
 use crate::ThreadSafe;
 use crate::filter::RowMask;
 use crate::lsm::{self, Segment, State, TailView, vector_policy};
-use crate::segment::{SegmentReader, VectorIndexReader};
+use crate::segment::{IndexStorage, SegmentReader, VectorIndexReader};
 use crate::types::lock::Mutex;
 use crate::types::{NamespaceSchema, WalSeq};
 use crate::wal::Proof;
@@ -51,7 +50,11 @@ pub(crate) struct View {
 
 impl View {
     /// Builds the view of a log, reusing the segment readers of `previous_view` and their caches.
-    pub(crate) fn from_log(log: &Log, previous_view: Option<&Self>, shared: &NodeState) -> Self {
+    pub(crate) fn from_log(
+        log: &Log,
+        previous_view: Option<&Self>,
+        storage: &IndexStorage,
+    ) -> Self {
         let state = &log.state;
         let old_readers: &[SegmentReader] = previous_view.map_or(&[], |view| &view.segments);
         // Both lists are sorted by id.
@@ -62,13 +65,13 @@ impl View {
             Ok(index) if old_readers[index].segment().index == segment.index => {
                 old_readers[index].clone()
             }
-            _ => shared.reader(segment),
+            _ => storage.segment_reader(segment),
         };
         let old_indexes: &[VectorIndexReader] =
             previous_view.map_or(&[], |view| &view.vector_indexes);
         Self {
             segments: state.segments.iter().map(reader).collect(),
-            vector_indexes: shared.index_storage().readers(state, old_indexes).into(),
+            vector_indexes: storage.readers(state, old_indexes).into(),
             needs_vector_index: OnceLock::new(),
             live_rows: OnceCell::new(),
             visibility: tokio::sync::Mutex::default(),

@@ -106,7 +106,7 @@ pub(crate) async fn submit(
         forwarder,
         terms,
     };
-    if namespace.enqueue(request, reply)? {
+    if namespace.queue.enqueue(&namespace.name, request, reply)? {
         shared
             .tasks
             .spawn(CpuShare::inherit(drain_queue(Arc::clone(namespace))));
@@ -123,7 +123,7 @@ async fn drain_queue(namespace: Arc<Namespace>) {
     loop {
         let mut guard = namespace.lock_log().await;
         // Form the group under the lock, so that it includes all requests that arrived during the last commit.
-        let Some((requests, replies)) = namespace.next_group() else {
+        let Some((requests, replies)) = namespace.queue.next_group() else {
             return;
         };
         let outcomes = {
@@ -156,7 +156,7 @@ async fn drain_queue(namespace: Arc<Namespace>) {
             // The client may have disconnected; the write stands.
             let _ = reply.sender.send(outcome);
         }
-        namespace.put_back(deferred);
+        namespace.queue.put_back(deferred);
     }
 }
 

@@ -1,14 +1,11 @@
-//! Merge bookkeeping: due merges, pauses and merge debt.
+//! Merge bookkeeping: recent merges, pauses and merge debt.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::backoff::BackgroundJob;
 use super::claims::Claims;
-use crate::lsm::state::Lifecycle;
-use crate::lsm::{Policy, SegmentId, State, pick};
-use crate::namespace::handle::Namespace;
-use crate::namespace::view::View;
+use crate::lsm::SegmentId;
 use crate::types::lock::Mutex;
 
 /// Time for which a merge counts as recent, in milliseconds.
@@ -22,7 +19,7 @@ pub(crate) struct Compactor {
     /// Unreadable segments, and the time until which merges exclude them.
     pub(crate) damaged_segments: Mutex<BTreeMap<SegmentId, u64>>,
     /// The last reported merge debt, in bytes.
-    debt: AtomicU64,
+    pub(in crate::namespace) debt: AtomicU64,
     /// Automatic merges since the last manual compaction.
     automatic_merges: Mutex<Option<RecentMerges>>,
     /// Number of `CompactionPause` guards.
@@ -79,35 +76,5 @@ impl Compactor {
         let mut recent_merges = self.automatic_merges.lock().take()?;
         recent_merges.ago_ms = now_ms.saturating_sub(recent_merges.ago_ms);
         (recent_merges.ago_ms <= RECENT_MERGE_AGE_MS).then_some(recent_merges)
-    }
-}
-
-impl Namespace {
-    /// The merge that this node should start automatically.
-    pub(crate) fn due_compaction(&self, view: &View) -> Option<CompactionScope> {
-        let due_compaction = view.due_compaction(&self.shared.options.compaction);
-        due_compaction.filter(|_| !self.compactor.is_paused())
-    }
-
-    /// Recomputes the merge debt of a view and updates the gauge.
-    pub(crate) fn update_debt(&self, view: &View) {
-        let debt = match view.state.life {
-            Lifecycle::Live => pick::debt(&view.state, &self.compaction_policy(&view.state)),
-            Lifecycle::Dropped | Lifecycle::Reaped => 0,
-        };
-        self.set_debt(debt);
-    }
-
-    /// The node's merge policy with the namespace's overrides.
-    pub(crate) fn compaction_policy(&self, state: &State) -> Policy {
-        let compaction = self.shared.options.compaction;
-        compaction.of(&state.settings().merging).policy
-    }
-
-    /// Sets this namespace's share of the merge debt gauge.
-    pub(crate) fn set_debt(&self, debt: u64) {
-        let previous_debt = self.compactor.debt.swap(debt, Ordering::AcqRel);
-        let gauge = &self.shared.metrics.compaction.debt_bytes;
-        gauge.add(debt as i64 - previous_debt as i64);
     }
 }

@@ -29,9 +29,9 @@ use self::quotas::NodeQuotas;
 use self::recall_sample::RecallSample;
 use self::warm::WarmupPasses;
 use self::writable::WriteHealth;
-use super::dirty::DirtyNotes;
+use super::dirty_notes::DirtyNotes;
 use super::options::EngineOptions;
-use super::past::PastViews;
+use super::past_views::PastViews;
 use super::prefetch::Prefetch;
 use super::results::ResultCache;
 use crate::ThreadSafe;
@@ -232,12 +232,7 @@ impl NodeState {
 
     /// A reader of a segment.
     pub(crate) fn reader(&self, segment: &Arc<Segment>) -> SegmentReader {
-        SegmentReader::new(
-            Arc::clone(&self.bucket),
-            Arc::clone(&self.cache),
-            Arc::clone(&self.compute),
-            Arc::clone(segment),
-        )
+        self.index_storage().segment_reader(segment)
     }
 
     /// The means to read vector indexes.

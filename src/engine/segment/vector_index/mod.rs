@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use self::leaves::LeafFiles;
 use super::load_trigger::{DueLoad, LoadTrigger};
-use super::reader::missing;
+use super::reader::{SegmentReader, missing};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::segment::verify_object;
 use crate::format::vector_index::{LeafLocation, decode_row_map};
@@ -33,7 +33,7 @@ const LOCATED_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of a scan code beside its signs: factors, the row number and padding.
 const SCAN_CODE_EXTRA_BYTES: u64 = 16;
 
-/// The means to read the files of vector indexes.
+/// The means to read segments and the files of vector indexes.
 #[derive(Debug, Clone)]
 pub struct IndexStorage {
     /// The store.
@@ -88,6 +88,16 @@ pub struct OpenVectorIndex {
 }
 
 impl IndexStorage {
+    /// Creates a reader of a segment, without IO.
+    pub fn segment_reader(&self, segment: &Arc<Segment>) -> SegmentReader {
+        SegmentReader::new(
+            Arc::clone(&self.bucket),
+            Arc::clone(&self.cache),
+            Arc::clone(&self.compute),
+            Arc::clone(segment),
+        )
+    }
+
     /// Creates a reader for each vector index of a state, without IO. Unchanged ones are taken from `previous_readers`.
     pub fn readers(
         &self,
