@@ -55,10 +55,9 @@ pub use self::{
     },
     error::{Code, Error, ErrorKind, Fact, Result},
     query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison},
-    query::facets::{FacetCounts, FacetValues},
-    query::reply::{Change, Coverage, QueryResponse, Total},
-    query::request::{AsOf, Consistency, OrderKey, Point},
-    query::search::{Interpretation, SearchField, synonyms::SynonymRule},
+    query::reply::{Change, Coverage, FacetCounts, FacetValues, QueryResponse, Total},
+    query::request::{AsOf, Consistency, OrderKey, Point, SearchField},
+    query::search::{Interpretation, synonyms::SynonymRule},
     types::embedding::{Backfill, Embedding, EmbeddingUpdate, EmbeddingUsage},
     types::multi_vector::MultiVector,
     types::operation::OperationFailure,
@@ -78,10 +77,10 @@ pub mod request {
     #[doc(inline)]
     pub use crate::{
         db::request::{Compute, Embed, Query, RankBy, Recall, SearchQuery, Subquery},
-        query::facets::Facet,
         query::plan::Plan,
         query::request::{
-            Aggregate, Curve, Fold, Fuse, FuseBy, GroupBy, Include, LimitPer, Paging, ScoreExpr,
+            Aggregate, Curve, Facet, Fold, Fuse, FuseBy, GroupBy, Include, LimitPer, Paging,
+            ScoreExpr,
         },
         query::rerank::Rerank,
         text::{FragmentBy, HighlightOptions, OffsetUnit},

@@ -10,6 +10,7 @@ const ACYCLIC_FOLDERS: &[&str] = &[
     "src/api/import/",
     "src/api/service/",
     "src/api/wire/",
+    "src/core/query/",
     "src/engine/db/",
     "src/engine/namespace/",
     "src/engine/read/",

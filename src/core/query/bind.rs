@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::attribute::{bind_metric, bind_vector, not_found};
 use super::compute::{self, BoundCompute};
 use super::late_interaction::LateInteraction;
 use super::order::{self, BoundKey, BoundOrder, BoundPer, OrderBy};
@@ -11,13 +12,9 @@ use super::score::{BoundScore, TextClause};
 use super::tiers::{BoundTiers, Tiers};
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, Target};
-use crate::rows::raw;
-use crate::types::document::RawValue;
 use crate::types::multi_vector::encoded_list;
 use crate::types::nesting::Container;
-use crate::types::{
-    AttrId, AttributeType, DistanceMetric, NamespaceSchema, ScalarType, limits, system,
-};
+use crate::types::{AttrId, DistanceMetric, NamespaceSchema, limits, system};
 
 /// The ranking of a bound query.
 #[derive(Debug, Clone, PartialEq)]
@@ -245,74 +242,6 @@ fn bind_per(per: &LimitPer, query: &Query, schema: &NamespaceSchema) -> Result<B
     Ok(bound)
 }
 
-/// Resolves a vector attribute and validates a query vector against it.
-pub fn bind_vector(
-    schema: &NamespaceSchema,
-    name: &str,
-    raw_vector: &RawValue,
-) -> Result<(AttrId, Vec<f32>)> {
-    let attribute = schema.get(name).ok_or_else(|| order::not_found(name))?;
-    let mut vector = Vec::new();
-    let AttributeType::Vector { dims, .. } = attribute.kind else {
-        let hint = match attribute.kind {
-            AttributeType::Array(ScalarType::Float | ScalarType::Int | ScalarType::Uint)
-                if raw::vector(raw_vector, &mut vector).is_ok() =>
-            {
-                vector_declaration_hint(schema, name, vector.len())
-            }
-            _ => String::new(),
-        };
-        return Err(Error::invalid(format!(
-            "cannot rank by attribute `{name}`: expected a vector, found {}{hint}",
-            attribute.type_name()
-        )));
-    };
-    raw::vector(raw_vector, &mut vector).map_err(|mismatch| {
-        Error::invalid(format!(
-            "query vector for attribute `{name}`: {}",
-            mismatch.describe()
-        ))
-    })?;
-    if vector.len() != dims as usize {
-        return Err(Error::invalid(format!(
-            "query vector for attribute `{name}`: expected {dims} dimensions, found {}",
-            vector.len()
-        )));
-    }
-    Ok((attribute.id, vector))
-}
-
-/// Builds the error hint on declaring a numeric list as a vector.
-fn vector_declaration_hint(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
-    let declaration = format!("\"{name}\": {{\"type\": \"[{dims}]f32\", \"ann\": true}}");
-    let metric = if schema.vectors().is_empty() {
-        " and a \"distance_metric\""
-    } else {
-        ""
-    };
-    format!(
-        ": to convert its lists to vectors, send a write with only \"schema\": {{{declaration}}}{metric}"
-    )
-}
-
-/// Returns the namespace's metric; a requested metric must match it.
-pub(super) fn bind_metric(
-    requested_metric: Option<DistanceMetric>,
-    schema: &NamespaceSchema,
-) -> Result<DistanceMetric> {
-    let metric = schema
-        .metric
-        .ok_or_else(|| Error::internal("a vector attribute without a distance metric"))?;
-    match requested_metric {
-        Some(requested_metric) if requested_metric != metric => Err(Error::invalid(format!(
-            "`distance_metric`: expected {}, found {}",
-            metric.name(),
-            requested_metric.name()
-        ))),
-        _ => Ok(metric),
-    }
-}
-
 /// Resolves the attributes to return, sorted by name. `id` is always returned, so naming it has no effect.
 fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<str>, AttrId)>> {
     let all_attributes = || {
@@ -349,7 +278,7 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
                         );
                     }
                     None if name == system::EXPIRES_AT => {}
-                    None => return Err(order::not_found(name)),
+                    None => return Err(not_found(name)),
                 }
             }
             included_attributes.sort();

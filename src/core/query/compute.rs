@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 
-use super::bind::{bind_metric, bind_vector};
-use super::order::not_found;
+use super::attribute::{bind_metric, bind_vector, not_found};
 use super::reply::Dist;
 use super::request::{Compute, Query, RankBy, ScoreExpr};
 use super::score::{BoundScore, TextClause};

@@ -97,7 +97,7 @@ impl Embed {
         let target = embedding.map_or(name, |(target, _)| target);
         let attribute = schema
             .get(target)
-            .ok_or_else(|| super::order::not_found(name))?;
+            .ok_or_else(|| super::attribute::not_found(name))?;
         let dims = schema.dims_of(target).ok_or_else(|| {
             invalid(&format!(
                 "expected a vector, or a string with `embed` in the schema, found {}",

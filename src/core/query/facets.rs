@@ -4,42 +4,11 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::BoundTotals;
-use super::reply::{SubqueryResult, Total};
-use super::request::{Aggregate, GroupBy, RankBy, ScoreExpr, Subquery};
+use super::reply::{FacetValues, SubqueryResult, Total};
+use super::request::{Aggregate, Facet, GroupBy, RankBy, ScoreExpr, Subquery};
 use crate::error::{Error, Result};
 use crate::types::filter::{Filter, TokenOp};
 use crate::types::{AttributeType, NamespaceSchema, Value, limits};
-
-/// A requested facet.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Facet {
-    /// A filterable attribute; each distinct element of a list counts.
-    pub attribute: String,
-    /// Maximum values to return.
-    pub limit: usize,
-}
-
-/// The counts of one attribute.
-#[derive(Debug, Clone, PartialEq)]
-pub struct FacetValues {
-    /// The attribute.
-    pub attribute: String,
-    /// Values and their matches: the most frequent first, then ascending.
-    pub values: Vec<(Value, u64)>,
-    /// Matches without the attribute.
-    pub missing: u64,
-    /// The number of distinct values; `None` if there are too many, of which only the smallest were counted.
-    pub distinct: Option<u64>,
-}
-
-/// The counts of a query.
-#[derive(Debug, Clone, PartialEq, Default)]
-pub struct FacetCounts {
-    /// The number of matches.
-    pub total: u64,
-    /// The facets, in request order.
-    pub facets: Vec<FacetValues>,
-}
 
 /// Binds the aggregations behind the facets of `subquery`: the total, then one for each.
 ///

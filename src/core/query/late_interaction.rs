@@ -6,7 +6,7 @@
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, RecordBatch};
 
-use super::bind::bind_metric;
+use super::attribute::bind_metric;
 use super::reply::{Dist, Row};
 use super::request::{Query, RankBy};
 use crate::error::cancellation::checkpoint;

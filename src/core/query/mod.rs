@@ -2,6 +2,7 @@
 //!
 //! Must not know: where rows are stored. Read `request.rs` first.
 
+pub mod attribute;
 pub mod bind;
 pub mod comparison;
 pub mod compute;

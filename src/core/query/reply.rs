@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::cursor::Cursor;
-use super::facets::FacetCounts;
 use super::request::AsOf;
 use super::search::Interpretation;
 use crate::text::Fragment;
@@ -274,6 +273,28 @@ impl SubqueryResult {
             Self::Totals(_) | Self::Groups { .. } | Self::Recall(_) | Self::Plan(_) => Vec::new(),
         }
     }
+}
+
+/// The counts of one attribute.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FacetValues {
+    /// The attribute.
+    pub attribute: String,
+    /// Values and their matches: the most frequent first, then ascending.
+    pub values: Vec<(Value, u64)>,
+    /// Matches without the attribute.
+    pub missing: u64,
+    /// The number of distinct values; `None` if there are too many, of which only the smallest were counted.
+    pub distinct: Option<u64>,
+}
+
+/// The counts of a query.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct FacetCounts {
+    /// The number of matches.
+    pub total: u64,
+    /// The facets, in request order.
+    pub facets: Vec<FacetValues>,
 }
 
 /// The additions of a search box and facets to a result.

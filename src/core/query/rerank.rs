@@ -65,7 +65,7 @@ impl Rerank {
         }
         let kind = schema
             .get(name)
-            .ok_or_else(|| super::order::not_found(name))?
+            .ok_or_else(|| super::attribute::not_found(name))?
             .kind;
         if kind != AttributeType::Scalar(ScalarType::String) {
             return invalid(&format!(

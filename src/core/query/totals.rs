@@ -23,9 +23,9 @@ use accumulator::Accumulator;
 use groups::Groups;
 use sketch::Sketch;
 
+use super::attribute::not_found;
 use super::exact::ExactSum;
 use super::key;
-use super::order::not_found;
 use super::page::{self, PageKey};
 use super::reply::{Group, SubqueryResult, Total};
 use super::request::{Aggregate, Fold, GroupBy};

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::hit::Hit;
 use super::read_options::cursor_text;
 use crate::error::{Error, Result};
-use crate::query::facets::{FacetCounts, FacetValues};
-use crate::query::reply::{self, Coverage, QueryResponse, SubqueryResult, Total};
+use crate::query::reply::{
+    self, Coverage, FacetCounts, FacetValues, QueryResponse, SubqueryResult, Total,
+};
 use crate::query::request::{AsOf, QueryRequest};
 use crate::query::search::Interpretation;
 use crate::types::Value;

@@ -4,12 +4,10 @@ use super::document::Literal;
 use super::filter::Filter;
 use super::read_options::{PageStart, ReadOptions};
 use crate::error::{Error, Result};
-use crate::query::facets::Facet;
 use crate::query::request::{
-    self, Consistency, Embed, Fuse, FuseBy, Include, OrderKey, Point, QueryRequest, RANK_CONSTANT,
-    RankBy, ScoreExpr, Subquery,
+    self, Consistency, Embed, Facet, Fuse, FuseBy, Include, OrderKey, Point, QueryRequest,
+    RANK_CONSTANT, RankBy, ScoreExpr, SearchBox, SearchQuery, Subquery,
 };
-use crate::query::search::{SearchBox, SearchQuery};
 
 const DEFAULT_LIMIT: usize = 10;
 /// The default page size of a change feed.

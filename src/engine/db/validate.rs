@@ -7,9 +7,8 @@ use std::ops::RangeInclusive;
 use super::filter::check_size;
 use crate::error::{Error, Result};
 use crate::query::request::{
-    Aggregate, Compute, Fold, Point, QueryRequest, RankBy, ScoreExpr, Subquery,
+    Aggregate, Compute, Fold, Point, QueryRequest, RankBy, ScoreExpr, SearchQuery, Subquery,
 };
-use crate::query::search::SearchQuery;
 use crate::types::filter::Filter;
 use crate::types::id::validate_name;
 use crate::types::limits::{self, FUZZY_EDITS_MAX, SEARCH_FIELD_WEIGHTS, TARGET_RECALLS};

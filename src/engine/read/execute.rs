@@ -15,10 +15,10 @@ use super::{explain, recall, search_box};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::namespace::Namespace;
-use crate::query::facets::{self, Facet, FacetCounts};
-use crate::query::reply::{Row, SearchReport, SubqueryResult};
-use crate::query::request::{Query, QueryRequest, Subquery};
-use crate::query::{self, late_interaction, search::SearchQuery};
+use crate::query::facets;
+use crate::query::reply::{FacetCounts, Row, SearchReport, SubqueryResult};
+use crate::query::request::{Facet, Query, QueryRequest, SearchQuery, Subquery};
+use crate::query::{self, late_interaction};
 use crate::telemetry::Span;
 use crate::types::limits::FURTHER_RESULT_BYTES_MAX;
 

@@ -10,8 +10,9 @@ use super::rank::Ranking;
 use super::rerank::ModelRerank;
 use super::search::{Facets, SearchExpr};
 use crate::error::{Error, Result};
-use crate::query::request::{Aggregate, Consistency, Include, Paging, Query, RankBy, Subquery};
-use crate::query::search::SearchQuery;
+use crate::query::request::{
+    Aggregate, Consistency, Include, Paging, Query, RankBy, SearchQuery, Subquery,
+};
 use crate::types::DistanceMetric;
 use crate::types::limits::QUERY_LIMIT_MAX;
 use crate::wire::json::common::{AttributeNames, BoolOr, FilterExpr, Keyword};

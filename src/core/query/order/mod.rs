@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use columns::KeyColumns;
 pub use per_group::{BoundPer, cut};
 
+use super::attribute::not_found;
 use super::key;
 use super::request::OrderKey;
 use super::score::BoundScore;
@@ -214,12 +215,6 @@ fn bind_key(key: &OrderKey, schema: &NamespaceSchema) -> Result<BoundKey> {
         )));
     }
     Ok(bound(Target::Attribute(attribute.id)))
-}
-
-/// Builds the error for an attribute that is not in the schema.
-pub(super) fn not_found(name: &str) -> Error {
-    let name: String = name.chars().take(200).collect();
-    Error::invalid(format!("attribute `{name}` not found"))
 }
 
 /// A row's encoded sort key, comparable across batches under the same order.

@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use arrow_array::RecordBatch;
 
 use super::columns::scalar_column;
-use super::not_found;
 use crate::error::{Error, Result};
+use crate::query::attribute::not_found;
 use crate::query::key;
 use crate::query::request::LimitPer;
 use crate::rows::ScalarColumn;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{BoundScore, Node, Origin, TextClause};
 use crate::error::{Error, Result};
 use crate::filter;
-use crate::query::order::not_found;
+use crate::query::attribute::not_found;
 use crate::query::request::{Curve, ScoreExpr};
 use crate::rows::raw;
 use crate::types::document::RawValue;

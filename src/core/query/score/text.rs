@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
-use crate::query::order::not_found;
+use crate::query::attribute::not_found;
 use crate::query::request::ScoreExpr;
 use crate::rows::number_column;
 use crate::text::{self, QueryTokens, TextQueryError};

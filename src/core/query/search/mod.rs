@@ -18,8 +18,7 @@ pub mod variants;
 
 use std::sync::Arc;
 
-use super::facets::Facet;
-use super::request::{Compute, Query, RankBy, Subquery};
+use super::request::{Compute, Query, RankBy, SearchBox, SearchQuery, Subquery};
 use super::tiers::Tiers;
 use crate::error::Result;
 use crate::types::NamespaceSchema;
@@ -30,43 +29,6 @@ use self::synonyms::Thesaurus;
 use self::tiers::PlainWord;
 use self::typos::{Correction, Word};
 use self::variants::{TypedWord, Variant};
-
-/// A subquery with a search box, facets or both.
-#[derive(Debug, Clone, PartialEq)]
-pub struct SearchQuery {
-    /// Rows or aggregates. The search box narrows them, and ranks rows that have no other ranking.
-    pub base: Subquery,
-    /// The search box.
-    pub search: Option<SearchBox>,
-    /// The facets; an empty list counts only the matches.
-    pub facets: Option<Vec<Facet>>,
-}
-
-/// The text of a search box, and the application's options for it.
-#[derive(Debug, Clone, PartialEq)]
-pub struct SearchBox {
-    /// The text as typed.
-    pub text: String,
-    /// The attributes that unqualified words search; if empty, all with full-text search.
-    pub fields: Vec<SearchField>,
-    /// Whether words without an operator are all required.
-    pub requires_all: bool,
-    /// Whether the last word may be unfinished.
-    pub last_as_prefix: bool,
-    /// Whether words that no document contains are corrected.
-    pub corrects_typos: bool,
-    /// The weight of the text's embedding against its words, 0 to 1. Needs an embedded attribute.
-    pub semantic: Option<f64>,
-}
-
-/// A default attribute of a search box.
-#[derive(Debug, Clone, PartialEq)]
-pub struct SearchField {
-    /// The attribute.
-    pub attribute: String,
-    /// The positive factor of its scores.
-    pub weight: f64,
-}
 
 /// The meaning that a search box was given.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

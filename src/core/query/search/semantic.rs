@@ -3,9 +3,11 @@
 use tantivy_query_grammar::{Occur, UserInputAst, UserInputLeaf};
 
 use super::leaf::Literal;
-use super::{SearchBox, SearchQuery, Translation, syntax};
+use super::{Translation, syntax};
 use crate::error::{Error, Result};
-use crate::query::request::{Embed, Fuse, FuseBy, Query, QueryRequest, RankBy, Subquery};
+use crate::query::request::{
+    Embed, Fuse, FuseBy, Query, QueryRequest, RankBy, SearchBox, SearchQuery, Subquery,
+};
 use crate::types::embedding::is_blank;
 use crate::types::{NamespaceSchema, limits};
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::clause::{Clause, TextLeaf};
-use super::{SearchField, lower};
+use super::lower;
+use crate::query::request::SearchField;
 use crate::query::tiers::{Form, Tiers, WORDS_MAX, Word};
 use crate::text::{QueryTokens, is_unspaced};
 use crate::types::tokens::Symbols;

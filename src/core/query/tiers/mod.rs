@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::order::not_found;
+use super::attribute::not_found;
 use crate::error::Result;
 use crate::filter::{self, BoundFilter};
 use crate::index::{Term, TextDetail};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use super::SearchBox;
-use crate::query::request::{Embed, VectorInput};
-use crate::query::search::{self, SearchField};
+use crate::query::request::{Embed, SearchField, VectorInput};
+
 use crate::types::document::RawValue;
 
 /// The first item of a list that holds a text, and perhaps a model.
@@ -39,7 +39,7 @@ fn decode_vector(vector: RawValue) -> VectorInput {
     })
 }
 
-impl From<SearchBox> for search::SearchBox {
+impl From<SearchBox> for engine::SearchBox {
     fn from(mut search_box: SearchBox) -> Self {
         let weights = search_box
             .fields
@@ -55,8 +55,8 @@ impl From<SearchBox> for search::SearchBox {
     }
 }
 
-impl From<search::SearchBox> for SearchBox {
-    fn from(mut search_box: search::SearchBox) -> Self {
+impl From<engine::SearchBox> for SearchBox {
+    fn from(mut search_box: engine::SearchBox) -> Self {
         let semantic_field = |weight| SearchField {
             attribute: SEMANTIC.to_owned(),
             weight,
@@ -77,9 +77,8 @@ impl From<search::SearchBox> for SearchBox {
 /// The engine's types, under the names that a program's have.
 mod engine {
     pub(super) use crate::query::request::{
-        Compute, Query, QueryRequest, RankBy, Recall, Subquery,
+        Compute, Query, QueryRequest, RankBy, Recall, SearchBox, SearchQuery, Subquery,
     };
-    pub(super) use crate::query::search::SearchQuery;
 }
 
 /// Implements one direction, given the modules of both sides and their names for the list of subqueries.
@@ -216,9 +215,9 @@ mod tests {
         let [engine::Subquery::Search(search)] = &converted.subqueries[..] else {
             panic!("{converted:?}");
         };
-        let expected_box = search::SearchBox {
+        let expected_box = engine::SearchBox {
             semantic: Some(0.25),
-            ..search::SearchBox::new("sea")
+            ..engine::SearchBox::new("sea")
         };
         assert_eq!(search.search, Some(expected_box));
         let expected_ranking = engine::RankBy::Vector {

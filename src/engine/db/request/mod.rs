@@ -10,13 +10,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
-use crate::query::facets::Facet;
 use crate::query::plan::Plan;
+use crate::query::request as inner;
 use crate::query::request::{
-    self as inner, Aggregate, Consistency, Fingerprint, Fuse, Include, LimitPer, OrderKey, Paging,
-    Point, ScoreExpr,
+    Aggregate, Consistency, Facet, Fingerprint, Fuse, Include, LimitPer, OrderKey, Paging, Point,
+    ScoreExpr, SearchField,
 };
-use crate::query::search::{self, SearchField, StoredSpellings, Translation, typos::Correction};
+use crate::query::search::typos::Correction;
+use crate::query::search::{StoredSpellings, Translation};
 use crate::text::HighlightOptions;
 use crate::types::document::RawValue;
 use crate::types::filter::Filter;
@@ -284,18 +285,18 @@ impl Query {
 impl SearchBox {
     /// Creates a search box with default options.
     pub fn new(text: impl Into<String>) -> Self {
-        search::SearchBox::new(text).into()
+        inner::SearchBox::new(text).into()
     }
 
     /// Creates a search box for text that is no query: all of it is searched as words, whatever signs it has.
     pub fn plain(text: &str) -> Self {
-        search::SearchBox::plain(text).into()
+        inner::SearchBox::plain(text).into()
     }
 
     /// Also ranks by the embedding of the text, with a weight of 0 to 1 against its words. Needs an embedded attribute.
     #[must_use]
     pub fn with_semantic(self, weight: f64) -> Self {
-        search::SearchBox {
+        inner::SearchBox {
             semantic: Some(weight),
             ..self.into()
         }
@@ -308,7 +309,7 @@ impl SearchBox {
         schema: &NamespaceSchema,
         corrections: &[Correction],
     ) -> Result<Translation> {
-        search::SearchBox::from(self.clone()).translate(schema, corrections)
+        inner::SearchBox::from(self.clone()).translate(schema, corrections)
     }
 
     /// Like [`Self::translate`], and adds the variants and synonyms of words.
@@ -317,7 +318,7 @@ impl SearchBox {
         schema: &NamespaceSchema,
         spellings: &StoredSpellings,
     ) -> Result<Translation> {
-        search::SearchBox::from(self.clone()).translate_with(schema, spellings)
+        inner::SearchBox::from(self.clone()).translate_with(schema, spellings)
     }
 }
 

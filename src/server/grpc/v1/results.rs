@@ -15,9 +15,9 @@ use crate::error::Result;
 use crate::grpc::json::to_message;
 use crate::grpc::proto::v1 as proto;
 use crate::grpc::proto::v1::value::Kind;
-use crate::query::facets::FacetValues;
 use crate::query::reply::{
-    Change, ComputedValue, Dist, Group, QueryResponse, Row, SearchReport, SubqueryResult, Total,
+    Change, ComputedValue, Dist, FacetValues, Group, QueryResponse, Row, SearchReport,
+    SubqueryResult, Total,
 };
 use crate::types::Value;
 

@@ -16,10 +16,11 @@ use super::leaf::{
 use super::tiers::{PlainWord, tiers};
 use super::typos::{Correction, Word};
 use super::variants::{Compound, TypedWord};
-use super::{Interpretation, SearchBox, SearchField, StoredSpellings, Translation, syntax};
+use super::{Interpretation, StoredSpellings, Translation, syntax};
 use crate::error::{Error, Result};
 use crate::filter;
-use crate::query::order::not_found;
+use crate::query::attribute::not_found;
+use crate::query::request::{SearchBox, SearchField};
 use crate::text::analyze_query;
 use crate::types::filter::{Filter, TermRange};
 use crate::types::{Analysis, NamespaceSchema, limits, system};

@@ -1,7 +1,7 @@
 //! Adds the synonyms of a word, and of the phrases that it is part of.
 
 use super::{PASS_COST, Resolver};
-use crate::query::search::SearchField;
+use crate::query::request::SearchField;
 use crate::query::search::clause::Clause;
 use crate::query::search::synonyms::{LookupKeys, PHRASE_WORDS_MAX, Thesaurus};
 use crate::text::{QueryTokens, analyze_query};

@@ -3,7 +3,7 @@
 use super::{Context, EMPTY_WORD_BUDGET, PASS_COST, Resolver};
 use crate::error::cancellation::checkpoint;
 use crate::filter;
-use crate::query::search::SearchField;
+use crate::query::request::SearchField;
 use crate::query::search::clause::Clause;
 use crate::query::search::condition::Column;
 use crate::query::search::leaf::Literal;
