@@ -12,8 +12,10 @@ const ACYCLIC_FOLDERS: &[&str] = &[
     "src/api/wire/",
     "src/core/query/",
     "src/engine/db/",
+    "src/engine/maintain/compact/",
     "src/engine/namespace/",
     "src/engine/read/",
+    "src/engine/write/",
     "src/types/types/",
 ];
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::snapshot::{change_snapshots, contended_error};
-use crate::error::{Code, Result};
-use crate::lsm::State;
+use super::commit::commit_with;
+use crate::error::{Code, Error, Result};
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::lsm::state::Lifecycle;
+use crate::lsm::{Entry, Snapshot, State};
 use crate::manifest::{self, LoadOptions, pins};
-use crate::namespace::Namespace;
+use crate::namespace::{Namespace, not_found};
 
 /// The objects that a branch holds of its source; none for any other namespace.
 pub(super) async fn borrowed_objects(
@@ -79,4 +79,25 @@ pub(super) async fn release_merge_base(namespace: &Arc<Namespace>, state: &State
         .await?;
     }
     Ok(())
+}
+
+/// Commits the changes that `decide` derives from the newest state; `false` if it returns none. Errors: as `commit_with`.
+pub(crate) async fn change_snapshots(
+    namespace: &Arc<Namespace>,
+    decide: impl Fn(&State) -> Result<Option<BTreeMap<String, Option<Snapshot>>>> + Send + Sync,
+) -> Result<bool> {
+    let commit_result = commit_with(namespace, |state, batch| match state.life {
+        Lifecycle::Live => Ok(decide(state)?.map(|changes| Entry::Snapshots { batch, changes })),
+        Lifecycle::Dropped | Lifecycle::Reaped => Err(not_found(&namespace.name)),
+    });
+    Ok(commit_result.await?.is_some())
+}
+
+/// The error for work that other commits kept invalidating.
+pub(crate) fn contended_error(namespace: &Namespace) -> Error {
+    Error::unavailable(format!(
+        "other requests changed namespace `{}` while this one depended on it: try again",
+        namespace.name
+    ))
+    .with_retry_after_ms(1_000)
 }

@@ -3,7 +3,7 @@
 //! For each segment: read the documents, claim, build, upload, commit. The commit applies only while the claim is active
 //! and the segment still has the index file being replaced. Until then, queries scan the documents. Rows are immutable, so
 //! flushes run concurrently. Any number of nodes may build: the claim prevents duplicate work, and if it does not, one
-//! result is discarded. `suspects.rs` detects corruption.
+//! result is discarded. `index_damage.rs` detects corruption.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use super::claims::{ClaimOutcome, abort_claim, acquire_claim, is_claimed};
 use super::clusters::clusters_to_share;
 use super::collect::consider_collection;
 use super::commit::commit_claimed;
+use super::index_damage::{is_index_damaged, record_repair};
 use super::job::spawn_job;
 use super::manifests::put_manifest;
-use super::suspects::{is_index_damaged, record_repair};
 use super::upload::put_new;
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};

@@ -12,6 +12,7 @@ mod delete;
 mod flush;
 mod holders;
 mod index_build;
+mod index_damage;
 mod job;
 mod manifests;
 mod replayed;
@@ -46,10 +47,10 @@ pub use self::flush::FlushOutcome;
 pub(crate) use self::flush::{
     flush, flush_and_hold, flush_at_exit, flush_for_status_poll, flush_soon, flush_unless_running,
 };
+pub(crate) use self::holders::{change_snapshots, contended_error};
 pub(crate) use self::manifests::{create_manifest, list_manifests, put_manifest};
 pub(crate) use self::snapshot::{
-    change_snapshots, check_writable, checkpoint, contended_error, create_snapshot,
-    delete_snapshot, restore,
+    check_writable, checkpoint, create_snapshot, delete_snapshot, restore,
 };
 pub(crate) use self::suspects::{consider_repair, rebuild_if_corrupt};
 pub(crate) use self::truncate::{clean_log, delete_blocks_below, finish_log_cleanup, log_grace_ms};

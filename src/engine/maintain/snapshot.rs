@@ -3,7 +3,6 @@
 //! A snapshot names a manifest, which keeps its objects from garbage collection. The manifest is written first, and the entry
 //! commits only while the log still references all of its objects.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt};
@@ -11,6 +10,7 @@ use futures::stream::{self, StreamExt};
 use super::collect::consider_collection;
 use super::commit::{commit_notes, commit_with};
 use super::flush::flush;
+use super::holders::{change_snapshots, contended_error};
 use super::manifests::{create_manifest, delete_manifests, put_manifest};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
@@ -160,18 +160,6 @@ pub(crate) async fn delete_snapshot(namespace: &Arc<Namespace>, name: &str) -> R
     Ok(())
 }
 
-/// Commits the changes that `decide` derives from the newest state; `false` if it returns none. Errors: as `commit_with`.
-pub(crate) async fn change_snapshots(
-    namespace: &Arc<Namespace>,
-    decide: impl Fn(&State) -> Result<Option<BTreeMap<String, Option<Snapshot>>>> + Send + Sync,
-) -> Result<bool> {
-    let commit_result = commit_with(namespace, |state, batch| match state.life {
-        Lifecycle::Live => Ok(decide(state)?.map(|changes| Entry::Snapshots { batch, changes })),
-        Lifecycle::Dropped | Lifecycle::Reaped => Err(not_found(&namespace.name)),
-    });
-    Ok(commit_result.await?.is_some())
-}
-
 /// Checks that a state accepts changes to its documents. Errors: `NotFound`; `InvalidRequest` if it is read-only.
 pub(crate) fn check_writable(namespace: &Namespace, state: &State) -> Result<()> {
     match state.life {
@@ -210,13 +198,4 @@ pub(crate) async fn restore(
     put_manifest(namespace, &namespace.view().state).await;
     consider_collection(namespace);
     Ok(seq)
-}
-
-/// The error for work that other commits kept invalidating.
-pub(crate) fn contended_error(namespace: &Namespace) -> Error {
-    Error::unavailable(format!(
-        "other requests changed namespace `{}` while this one depended on it: try again",
-        namespace.name
-    ))
-    .with_retry_after_ms(1_000)
 }

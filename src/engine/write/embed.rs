@@ -13,7 +13,6 @@ use super::rehearsal::{Rehearsal, rehearse};
 use super::vectors::{PaidVectors, WriteVectors};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
-use crate::lsm::{State, TailView};
 use crate::models::{ModelMeter, Models};
 use crate::namespace::{GrowthPermit, Namespace, NodeState, WriteRequest, WriteTerms, not_found};
 use crate::types::embedding::{EmbedChange, EmbedSpec};
@@ -36,11 +35,6 @@ pub(crate) struct Payment<'a> {
 pub(crate) fn is_needed(schema: Option<&NamespaceSchema>, batch: &WriteBatch) -> bool {
     batch.declares_embedding()
         || (schema.is_some_and(NamespaceSchema::has_embeddings) && batch.has_values())
-}
-
-/// Whether a state may have documents. Those that only the tail has deleted from a segment still count.
-pub(super) fn has_documents(state: &State, tail: &TailView) -> bool {
-    tail.live_rows > 0 || state.segments.iter().any(|segment| segment.live_rows() > 0)
 }
 
 /// Returns the request with the vectors of its texts. `namespace` is `None` if the write would create it.

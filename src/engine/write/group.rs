@@ -7,20 +7,18 @@ use arrow_array::RecordBatch;
 
 use super::authors::Authors;
 use super::bind::{self, BoundWrite};
-use super::embed::has_documents;
-use super::gather::{DocumentLookup, GroupInputs};
+use super::gather::GroupInputs;
 use super::operations;
 use super::quota::Growth;
-use super::stage::{Changes, NewestVersion, RequestStager, written_ids};
-use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use super::stage::{Changes, NewestVersion, RequestStager, StagingBase, written_ids};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::Effects;
 use crate::format::wal::Body;
 use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
-use crate::lsm::{Entry, State, Tail, TailLookup};
+use crate::lsm::{Entry, State, Tail, TailView};
 use crate::namespace::{WriteRequest, read_only};
 use crate::rows::{self, convert};
 use crate::types::quota::Footprint;
-use crate::types::system::Cutoffs;
 use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq, limits};
 
@@ -190,7 +188,7 @@ impl<'a> Draft<'a> {
     fn add_operations(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
         let (now, format_level) = (self.inputs.now, self.inputs.format_level);
         let net_write = operations::fold(&self.schema, batch, now, format_level, |id| {
-            self.current_document(id)
+            self.base().current_document(id)
         })?;
         let Some(schema) = net_write.schema() else {
             return Ok(self.no_op_disposition(net_write.outcome));
@@ -282,7 +280,7 @@ impl<'a> Draft<'a> {
             .as_ref()
             .filter(|_| position == 0);
         let changes =
-            RequestStager::new(self, &bound_write, batch).run(position, filter_matches)?;
+            RequestStager::new(self.base(), &bound_write, batch).run(position, filter_matches)?;
         if self.overwrites_another_key(&changes) {
             return Ok(None);
         }
@@ -369,40 +367,15 @@ impl<'a> Draft<'a> {
         allowance.admit(self.footprint, growth, &bound_write.schema)
     }
 
-    /// The current document of an id: from this group if it changed the id, otherwise from the state.
-    pub(super) fn current_document(&self, id: &DocId) -> Result<Option<RecordBatch>> {
-        match self.newest_versions.get(id) {
-            Some(NewestVersion::Row { batch, row }) => {
-                rows::take_rows(&self.batches[*batch], &[*row]).map(Some)
-            }
-            Some(NewestVersion::Deleted { .. }) => Ok(None),
-            None => match (self.tail.get(id)?, self.inputs.find_stored(id)) {
-                (TailLookup::Document(document), _)
-                | (TailLookup::Unknown, DocumentLookup::Document(document)) => Ok(Some(document)),
-                (TailLookup::Unknown, DocumentLookup::OverBudget) => Err(self.too_large_error()),
-                _ => Ok(None),
-            },
-        }
-    }
-
-    /// The error for stored documents over the memory budget: either the request alone is too large, or others in its group used
-    /// up the budget.
-    fn too_large_error(&self) -> Error {
-        let max_bytes = self.inputs.max_bytes;
-        match self.n_requests {
-            1 => Error::new(
-                ErrorKind::TooLarge,
-                Code::TooLarge,
-                format!(
-                    "patches and conditions of one write may read at most {max_bytes} bytes of stored documents: send fewer"
-                ),
-            )
-            .with_fact(Fact::MostBytes(max_bytes)),
-            _ => Error::unavailable(format!(
-                "concurrent writes exhausted the memory budget for stored documents: {max_bytes} bytes"
-            ))
-            .with_fact(Fact::MostBytes(max_bytes))
-            .with_retry_after_ms(100),
+    /// The documents as the next request finds them.
+    fn base(&self) -> StagingBase<'_> {
+        StagingBase {
+            tail: self.tail,
+            inputs: self.inputs,
+            schema: &self.schema,
+            batches: &self.batches,
+            newest_versions: &self.newest_versions,
+            n_requests: self.n_requests,
         }
     }
 
@@ -414,16 +387,6 @@ impl<'a> Draft<'a> {
     /// The documents that the requests so far store.
     pub(super) fn written_ids(&self) -> BTreeSet<DocId> {
         written_ids(&self.newest_versions)
-    }
-
-    /// The predicates that hide documents from this group.
-    pub(super) fn cutoffs(&self) -> Cutoffs {
-        Cutoffs::at(&self.schema, self.inputs.now)
-    }
-
-    /// The number of row batches produced so far.
-    pub(super) fn n_batches(&self) -> usize {
-        self.batches.len()
     }
 
     fn seal(mut self, batch: Id16) -> Result<Commit> {
@@ -502,6 +465,11 @@ impl<'a> Draft<'a> {
         };
         Ok(Effects { upserts, deletes })
     }
+}
+
+/// Whether a state may have documents. Those that only the tail has deleted from a segment still count.
+fn has_documents(state: &State, tail: &TailView) -> bool {
+    tail.live_rows > 0 || state.segments.iter().any(|segment| segment.live_rows() > 0)
 }
 
 /// Checks that a node limited to `format_level` may commit a schema.

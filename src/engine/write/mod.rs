@@ -17,6 +17,7 @@ mod forward;
 mod gather;
 mod group;
 pub(crate) mod growth;
+mod numbers;
 mod operations;
 mod pressure;
 mod purge;

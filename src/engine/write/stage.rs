@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use arrow_array::RecordBatch;
 
 use super::bind::{BoundCondition, BoundPatches, BoundWrite};
-use super::gather::FilterMatches;
-use super::group::Draft;
-use crate::error::{Code, Error, ErrorKind, Result};
+use super::gather::{DocumentLookup, FilterMatches, GroupInputs};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::lsm::{Tail, TailLookup};
 use crate::rows;
 use crate::types::document::Document;
 use crate::types::system::Cutoffs;
 use crate::types::write::{WriteBatch, WriteOutcome};
-use crate::types::{DocId, RowMap, limits};
+use crate::types::{DocId, NamespaceSchema, RowMap, limits};
 
 /// The location of an id's newest version in this group.
 #[derive(Debug, Clone, Copy)]
@@ -62,12 +62,62 @@ pub(super) fn written_ids(versions: &RowMap<DocId, NewestVersion>) -> BTreeSet<D
     rows.map(|(id, _)| id.clone()).collect()
 }
 
+/// The state and the earlier requests of a group, on top of which a request is staged.
+pub(super) struct StagingBase<'a> {
+    pub(super) tail: &'a Tail,
+    pub(super) inputs: &'a GroupInputs,
+    pub(super) schema: &'a NamespaceSchema,
+    pub(super) batches: &'a [RecordBatch],
+    pub(super) newest_versions: &'a RowMap<DocId, NewestVersion>,
+    /// The requests so far, including the one that is staged.
+    pub(super) n_requests: usize,
+}
+
+impl StagingBase<'_> {
+    /// The current document of an id: from this group if it changed the id, otherwise from the state.
+    pub(super) fn current_document(&self, id: &DocId) -> Result<Option<RecordBatch>> {
+        match self.newest_versions.get(id) {
+            Some(NewestVersion::Row { batch, row }) => {
+                rows::take_rows(&self.batches[*batch], &[*row]).map(Some)
+            }
+            Some(NewestVersion::Deleted { .. }) => Ok(None),
+            None => match (self.tail.get(id)?, self.inputs.find_stored(id)) {
+                (TailLookup::Document(document), _)
+                | (TailLookup::Unknown, DocumentLookup::Document(document)) => Ok(Some(document)),
+                (TailLookup::Unknown, DocumentLookup::OverBudget) => Err(self.too_large_error()),
+                _ => Ok(None),
+            },
+        }
+    }
+
+    /// The error for stored documents over the memory budget: either the request alone is too large, or others in its group used
+    /// up the budget.
+    fn too_large_error(&self) -> Error {
+        let max_bytes = self.inputs.max_bytes;
+        match self.n_requests {
+            1 => Error::new(
+                ErrorKind::TooLarge,
+                Code::TooLarge,
+                format!(
+                    "patches and conditions of one write may read at most {max_bytes} bytes of stored documents: send fewer"
+                ),
+            )
+            .with_fact(Fact::MostBytes(max_bytes)),
+            _ => Error::unavailable(format!(
+                "concurrent writes exhausted the memory budget for stored documents: {max_bytes} bytes"
+            ))
+            .with_fact(Fact::MostBytes(max_bytes))
+            .with_retry_after_ms(100),
+        }
+    }
+}
+
 /// A patch of one document: its id, its row among the patches, the document as the request has it.
 type DocumentPatch<'a> = (DocId, u32, Option<&'a Document>);
 
 /// The staging of one request.
 pub(super) struct RequestStager<'a> {
-    draft: &'a Draft<'a>,
+    base: StagingBase<'a>,
     bound_write: &'a BoundWrite,
     request: &'a WriteBatch,
     /// The predicates of the documents that count as missing.
@@ -78,19 +128,19 @@ pub(super) struct RequestStager<'a> {
 
 impl<'a> RequestStager<'a> {
     pub(super) fn new(
-        draft: &'a Draft<'a>,
+        base: StagingBase<'a>,
         bound_write: &'a BoundWrite,
         request: &'a WriteBatch,
     ) -> Self {
         Self {
-            draft,
             bound_write,
             request: bound_write.normalized.as_deref().unwrap_or(request),
             cutoffs: if request.origin.is_derived() {
                 Cutoffs::default()
             } else {
-                draft.cutoffs()
+                Cutoffs::at(base.schema, base.inputs.now)
             },
+            base,
             position: 0,
             changes: Changes::default(),
         }
@@ -158,14 +208,14 @@ impl<'a> RequestStager<'a> {
         let document = match self.changes.newest_versions.get(id) {
             Some(NewestVersion::Deleted { .. }) => None,
             Some(NewestVersion::Row { batch, row }) => {
-                let own_batch_index = batch.checked_sub(self.draft.n_batches());
+                let own_batch_index = batch.checked_sub(self.base.batches.len());
                 let batch = own_batch_index
                     .and_then(|own_batch_index| self.changes.batches.get(own_batch_index));
                 let batch = batch
                     .ok_or_else(|| Error::internal("a staged row refers to a missing batch"))?;
                 Some(rows::take_rows(batch, &[*row])?)
             }
-            None => self.draft.current_document(id)?,
+            None => self.base.current_document(id)?,
         };
         let is_visible = |row: &RecordBatch| {
             self.cutoffs
@@ -247,7 +297,7 @@ impl<'a> RequestStager<'a> {
         let current_rows = match self.bound_write.casts.as_slice() {
             [] => rows::concat(&current_rows, &self.bound_write.schema)?,
             casts => {
-                let current_rows = rows::concat(&current_rows, self.draft.schema())?;
+                let current_rows = rows::concat(&current_rows, self.base.schema)?;
                 rows::cast(&current_rows, casts, &self.bound_write.schema)?
             }
         };
@@ -334,6 +384,6 @@ impl<'a> RequestStager<'a> {
     /// Adds a batch and returns its index within the group.
     fn push(&mut self, batch: RecordBatch) -> usize {
         self.changes.batches.push(batch);
-        self.draft.n_batches() + self.changes.batches.len() - 1
+        self.base.batches.len() + self.changes.batches.len() - 1
     }
 }

@@ -5,16 +5,32 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 
 use super::discarded_error;
-use super::merge::{InputSegment, OutputSegment};
 use crate::error::Result;
+use crate::format::segment::MergePart;
 use crate::lsm::{Deletions, Entry, MergeInput, Segment, State};
 use crate::maintain::commit::commit_claimed;
 use crate::maintain::upload::store_bitmap;
 use crate::namespace::{Namespace, with_segment_context};
+use crate::segment::SegmentReader;
 use crate::types::WalSeq;
 
 /// Attempts when flushes win the race. Each costs a slot but repeats no other work.
 const COMMIT_ATTEMPTS_MAX: u32 = 8;
+
+/// An input segment as of the claim.
+pub(super) struct InputSegment {
+    pub(super) segment: Arc<Segment>,
+    /// Deleted rows at the segment's deletion generation.
+    pub(super) deleted_rows: RoaringBitmap,
+    pub(super) reader: SegmentReader,
+}
+
+/// An uploaded output segment.
+pub(super) struct OutputSegment {
+    pub(super) segment: Segment,
+    /// The input rows it was built from.
+    pub(super) output_plan: MergePart,
+}
 
 /// Replaces the inputs with the outputs and returns the resulting state.
 ///

@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use arrow_array::{ArrayRef, RecordBatch};
 use futures::stream::TryStreamExt;
-use roaring::RoaringBitmap;
 
-use super::commit::commit_compaction;
+use super::commit::{InputSegment, OutputSegment, commit_compaction};
 use super::discarded_error;
 use crate::error::{Error, Result};
 use crate::format::segment::{self as codec, MergePart, MergeSource, SealedSegment};
@@ -26,21 +25,6 @@ use crate::runtime::clock::sleep_ms;
 use crate::segment::{SegmentReader, TwoThreadExecutor};
 use crate::store::cache::{Purpose, ScanShare};
 use crate::types::{AttrId, WalSeq};
-
-/// An input segment as of the claim.
-pub(super) struct InputSegment {
-    pub(super) segment: Arc<Segment>,
-    /// Deleted rows at the segment's deletion generation.
-    pub(super) deleted_rows: RoaringBitmap,
-    reader: SegmentReader,
-}
-
-/// An uploaded output segment.
-pub(super) struct OutputSegment {
-    pub(super) segment: Segment,
-    /// The input rows it was built from.
-    pub(super) output_plan: MergePart,
-}
 
 /// Runs a claimed merge and returns the number of deleted rows removed.
 pub(super) async fn run_claimed_compaction(

@@ -6,7 +6,7 @@ use crate::error::{Error, Fact, Result};
 use crate::rows::raw::{self, Mismatch};
 use crate::types::document::{Document, RawValue};
 use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, VectorElement, schema};
-use crate::write::widen::fractional_paths;
+use crate::write::numbers::fractional_paths;
 
 /// The only attribute name that is inferred as a vector.
 pub(super) const VECTOR_ATTRIBUTE_NAME: &str = "vector";
