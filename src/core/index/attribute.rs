@@ -9,6 +9,7 @@
 //! Rows without a value get their own posting list, unless no row or every row lacks one.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::column::Column;
 use super::cursor::{Reader, corrupt};
@@ -16,7 +17,7 @@ use super::dictionary::{Dictionary, StoredList};
 use super::postings::ListForm;
 use super::term;
 use crate::error::Result;
-use crate::types::{AttributeType, ScalarType};
+use crate::types::{AttrId, AttributeType, ScalarType};
 
 /// A section of the index file that belongs to an attribute index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -172,3 +173,17 @@ impl AttributeIndex {
             + self.dictionary.as_ref().map_or(0, Dictionary::memory_bytes)
     }
 }
+
+/// The index status of an attribute in a segment.
+#[derive(Debug, Clone)]
+pub enum IndexCoverage {
+    /// No row has a value.
+    Absent,
+    /// An index.
+    By(Arc<AttributeIndex>),
+    /// Values, but no index.
+    Not,
+}
+
+/// Looks up a segment's index for an attribute.
+pub type Lookup<'a> = &'a dyn Fn(AttrId) -> IndexCoverage;

@@ -3,12 +3,14 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::column::{BLOCK_ROWS, BLOCK_WORDS, GroupStats, SPARSE_READ_DIVISOR};
 use super::cursor::corrupt;
 use super::pack::{self, BLOCK_VALUES};
 use super::pages::Pages;
-use super::zone::{NullEncoding, Zone};
+use super::zone::{BLOCK_ROWS, BLOCK_WORDS, NullEncoding, Zone};
 use crate::error::{Error, Result};
+
+/// Rows are decoded individually if fewer than one in this many are selected.
+pub(super) const SPARSE_READ_DIVISOR: usize = 16;
 
 /// The decoded values of a block, in row order.
 #[derive(Debug, Clone)]
@@ -48,6 +50,15 @@ impl Default for Values {
             present: [0; BLOCK_WORDS],
         }
     }
+}
+
+/// Statistics of a block group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GroupStats {
+    /// The minimum and maximum; `None` if all values are missing.
+    pub ends: Option<(u64, u64)>,
+    /// Whether any value is missing.
+    pub has_missing: bool,
 }
 
 /// A loaded block.

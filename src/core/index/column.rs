@@ -6,27 +6,19 @@
 
 use std::ops::Range;
 
-use super::block::Block;
+use super::block::{Block, GroupStats};
 use super::cursor::{Reader, corrupt};
 use super::pack::{self, BLOCK_VALUES};
 use super::pages::Pages;
-use super::zone::{NullEncoding, Zone, min_max};
+use super::zone::{BLOCK_ROWS, BLOCK_WORDS, NullEncoding, Zone, min_max};
 use crate::error::Result;
 
-/// Rows per block.
-pub const BLOCK_ROWS: usize = BLOCK_VALUES;
 /// Blocks per group.
 const GROUP_BLOCKS: usize = 16;
 /// Rows per group.
 pub const GROUP_ROWS: usize = BLOCK_ROWS * GROUP_BLOCKS;
-/// Words per block bitmap.
-pub(super) const BLOCK_WORDS: usize = BLOCK_ROWS / 64;
 /// Encoded size of a zone.
 const ZONE_BYTES: usize = 18;
-/// Rows are decoded individually if fewer than one in this many are selected.
-pub(super) const SPARSE_READ_DIVISOR: usize = 16;
-/// Bytes of the bitmap of missing rows.
-pub(super) const MISSING_BYTES: usize = BLOCK_WORDS * 8;
 
 /// A streaming column writer. Buffers one group on top of the output.
 #[derive(Debug, Default)]
@@ -108,15 +100,6 @@ struct Group {
     min: u64,
     max: u64,
     has_missing: bool,
-}
-
-/// Statistics of a block group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GroupStats {
-    /// The minimum and maximum; `None` if all values are missing.
-    pub ends: Option<(u64, u64)>,
-    /// Whether any value is missing.
-    pub has_missing: bool,
 }
 
 /// The directory of a column.

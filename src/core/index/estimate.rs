@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::attribute::AttributeIndex;
+use super::attribute::{AttributeIndex, IndexCoverage, Lookup};
 use super::column::Column;
 use super::dictionary::{Dictionary, KeyRange};
 use super::rule::{self, Rule, Test};
-use super::select::{IndexCoverage, Lookup};
 use crate::filter::{self, BoundFilter, Comparison, Target, Verdict};
 use crate::types::{AttrId, AttributeStats, Bound, ScalarType, Stats, order_bits};
 

@@ -35,16 +35,16 @@ mod top;
 mod verify;
 mod zone;
 
-pub use attribute::{AttributeIndex, Section};
-pub use block::{Block, Values};
+pub use attribute::{AttributeIndex, IndexCoverage, Lookup, Section};
+pub use block::{Block, GroupStats, Values};
 pub use build::{AttributeDraft, build};
-pub use column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupStats};
+pub use column::{Column, GROUP_ROWS};
 pub use dictionary::Dictionary;
 pub use estimate::{Estimate, estimate, selectivity};
 pub use ordinals::OrdinalLookup;
 pub use pages::{Pages, Work};
 pub use scan::{ColumnScan, Rows};
-pub use select::{IndexCoverage, Lookup, Selection, Sources, split};
+pub use select::{Selection, Sources, split};
 pub use sorted::{ColumnRead, ColumnValues, NumberRange, RangeFilter, SortedColumn, split_ranges};
 pub use sparse::{ScoredRow, SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
 pub use term::value_of_number;
@@ -55,3 +55,4 @@ pub use text::{
 };
 pub use top::{ColumnTop, TopKey, TopRow};
 pub use verify::verify;
+pub use zone::BLOCK_ROWS;

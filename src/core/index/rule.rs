@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use super::attribute::AttributeIndex;
+use super::attribute::{AttributeIndex, IndexCoverage, Lookup};
 use super::dictionary::KeyRange;
-use super::select::{IndexCoverage, Lookup};
 use super::term;
 use crate::filter::{BoundFilter, Comparison, Pattern, Target};
 use crate::types::{AttrId, ScalarType, Value};

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::attribute::AttributeIndex;
-use super::block::{Block, Values};
-use super::column::{BLOCK_ROWS, Column, GROUP_ROWS, SPARSE_READ_DIVISOR};
+use super::block::{Block, SPARSE_READ_DIVISOR, Values};
+use super::column::{Column, GROUP_ROWS};
 use super::pages::{Pages, WINDOW_BYTES};
+use super::zone::BLOCK_ROWS;
 use crate::error::Result;
 use crate::filter::RowMask;
 

@@ -7,27 +7,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::attribute::AttributeIndex;
+use super::attribute::Lookup;
 use super::leaf::Leaf;
 use super::pages::{Pages, Work};
 use super::rule::{self, Test};
 use crate::error::Result;
 use crate::filter::{self, BoundFilter, Comparison, RowMask, Verdict};
-use crate::types::{AttrId, Stats, Value};
-
-/// The index status of an attribute in a segment.
-#[derive(Debug, Clone)]
-pub enum IndexCoverage {
-    /// No row has a value.
-    Absent,
-    /// An index.
-    By(Arc<AttributeIndex>),
-    /// Values, but no index.
-    Not,
-}
-
-/// Looks up a segment's index for an attribute.
-pub type Lookup<'a> = &'a dyn Fn(AttrId) -> IndexCoverage;
+use crate::types::{Stats, Value};
 
 /// An in-progress filter evaluation over one segment.
 #[derive(Debug)]

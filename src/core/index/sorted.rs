@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use super::attribute::AttributeIndex;
+use super::attribute::{AttributeIndex, Lookup};
 use super::pages::{Pages, Work};
 use super::rule::{self, Rule, Test};
 use super::scan::ColumnScan;
-use super::select::{Lookup, conjunction};
+use super::select::conjunction;
 use crate::error::Result;
 use crate::filter::{BoundFilter, RowMask, Target};
 use crate::types::AttrId;

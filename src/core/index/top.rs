@@ -4,12 +4,13 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use super::attribute::AttributeIndex;
-use super::block::Block;
-use super::column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupStats};
+use super::block::{Block, GroupStats};
+use super::column::{Column, GROUP_ROWS};
 use super::cursor::corrupt;
 use super::pages::{Pages, WINDOW_BYTES, Work};
 use super::scan::{any_selected, block_words, list_rows};
 use super::term::value_of_number;
+use super::zone::BLOCK_ROWS;
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::types::Value;

@@ -1,9 +1,15 @@
 //! Zone maps: per-block statistics and encoding parameters.
 
-use super::column::MISSING_BYTES;
 use super::cursor::{Reader, corrupt};
-use super::pack;
+use super::pack::{self, BLOCK_VALUES};
 use crate::error::Result;
+
+/// Rows per block.
+pub const BLOCK_ROWS: usize = BLOCK_VALUES;
+/// Words per block bitmap.
+pub(super) const BLOCK_WORDS: usize = BLOCK_ROWS / 64;
+/// Bytes of the bitmap of missing rows.
+pub(super) const MISSING_BYTES: usize = BLOCK_WORDS * 8;
 
 /// The encoding of missing values: none, code 0 (other codes shift up by one), or a trailing bitmap if values need all 64 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,12 +1,15 @@
-//! State transitions: the effect of each log entry on a state. See also `merge.rs`, `vector_index.rs`, `load.rs` and `checkpoint.rs`.
+//! State transitions: the effect of each log entry on a state. See also `merge.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::checkpoint::{self, Checkpoint, MERGE_BASE, Parent, RestoreSource, Snapshot};
 use super::entry::{ClaimKind, Entry, Id16, KeyedRequest, SlotHeader, WriteEntry};
-use super::segment::{DeletionUpdate, IndexUpdate, Segment};
+use super::load::Load;
+use super::segment::{DeletionUpdate, IndexUpdate, IndexedRows, Segment, SegmentId};
 use super::state::{ApplyOutcome, Block, Lifecycle, PinState, State};
 use super::types::Rotation;
+use super::vector_index::{BuiltVectorIndex, remove_indexes};
 use super::{chain, invariant};
 use crate::error::{Error, Result};
 use crate::types::{NamespaceSchema, SlotName, Timestamp, WalSeq, limits};
@@ -338,5 +341,143 @@ impl State {
             .extend(keyed.iter().map(|request| (seq, request.clone())));
         let n_surplus = self.keyed.len().saturating_sub(limits::KEYED_REQUESTS_KEPT);
         self.keyed.drain(..n_surplus);
+    }
+
+    /// Starts a log from a checkpoint.
+    fn apply_fork(&mut self, checkpoint: &Checkpoint, parent: Option<&Parent>) {
+        self.schema = Arc::clone(&checkpoint.schema);
+        self.config.clone_from(&checkpoint.config);
+        self.segments.clone_from(&checkpoint.segments);
+        // Earlier versions ignored `fork_seq`, and left such logs to the reaper.
+        if checkpoint.fork_seq() > self.seq {
+            self.renumber_segments();
+        }
+        self.parent = parent.cloned();
+        self.reset();
+        if parent.is_some() {
+            let base = Snapshot {
+                seq: self.seq,
+                manifest: self.seq,
+                created_at: self.created_at,
+                rows: checkpoint.rows(),
+            };
+            Arc::make_mut(&mut self.snapshots).insert(MERGE_BASE.to_owned(), base);
+        }
+    }
+
+    /// A released manifest may already be deleted, so it cannot become a snapshot.
+    fn apply_snapshots(&mut self, changes: &BTreeMap<String, Option<Snapshot>>) -> ApplyOutcome {
+        if self.life != Lifecycle::Live {
+            return ApplyOutcome::NoOp("the namespace is dropped");
+        }
+        let is_retained = |new: &Snapshot| {
+            new.seq <= new.manifest && new.manifest < self.seq && !self.has_released(new.manifest)
+        };
+        if !changes.values().flatten().all(is_retained) {
+            return ApplyOutcome::NoOp("the state is not retained");
+        }
+        let snapshots = Arc::make_mut(&mut self.snapshots);
+        for (name, change) in changes {
+            match change {
+                Some(snapshot) => snapshots.insert(name.clone(), *snapshot),
+                None => snapshots.remove(name),
+            };
+        }
+        self.level = self.level.max(checkpoint::LEVEL.into());
+        ApplyOutcome::Effective
+    }
+
+    /// Replaces all documents and the schema. The segments get new ids, since their deletions start a new history, and all
+    /// claims end, since their work builds on the replaced documents.
+    fn apply_restore(&mut self, source: RestoreSource, checkpoint: &Checkpoint) -> ApplyOutcome {
+        if self.life != Lifecycle::Live || self.settings().read_only {
+            return ApplyOutcome::NoOp("the namespace is dropped or read-only");
+        }
+        if !self.can_restore(source) {
+            return ApplyOutcome::NoOp("the snapshot or the claim is gone");
+        }
+        self.schema = Arc::new(NamespaceSchema {
+            next_attr_id: checkpoint.schema.next_attr_id.max(self.schema.next_attr_id),
+            ..NamespaceSchema::clone(&checkpoint.schema)
+        });
+        self.segments.clone_from(&checkpoint.segments);
+        self.renumber_segments();
+        self.claims.clear();
+        self.merging.clear();
+        self.reset();
+        ApplyOutcome::Effective
+    }
+
+    /// Gives all segments ids under this entry.
+    fn renumber_segments(&mut self) {
+        let claim = self.seq;
+        for (segment, n) in self.segments.iter_mut().zip(0..) {
+            Arc::make_mut(segment).id = SegmentId { claim, n };
+        }
+    }
+
+    /// Leaves no tail: the segments hold everything up to this entry.
+    fn reset(&mut self) {
+        self.flushed_seq = self.seq;
+        self.reset_at = Some(self.seq);
+        self.level = self.level.max(checkpoint::LEVEL.into());
+        self.blocks.drain(..self.blocks.len().saturating_sub(1));
+    }
+
+    fn apply_load(&mut self, load: &Load) -> ApplyOutcome {
+        if !self.is_loading(load.claim) {
+            return ApplyOutcome::NoOp("the claim is not active");
+        }
+        let is_own = |segment: &Segment| segment.id.claim == load.claim;
+        if !load.segments.is_sorted_by(|a, b| a.id < b.id) || !load.segments.iter().all(is_own) {
+            return ApplyOutcome::NoOp("the segments do not belong to the claim");
+        }
+        let Some(updated_segments) = self.with_deletions(&load.deletions) else {
+            return ApplyOutcome::NoOp("the deletions of a segment have changed");
+        };
+        self.segments = updated_segments;
+        self.segments
+            .extend(load.segments.iter().cloned().map(Arc::new));
+        self.segments.sort_unstable_by_key(|segment| segment.id);
+        self.end_claim(load.claim);
+        self.loaded_at = Some(self.seq);
+        ApplyOutcome::Effective
+    }
+
+    /// Rows are immutable and the claim keeps compactions away, so only a revocation conflicts.
+    fn apply_vector_index(&mut self, claim: WalSeq, built: &BuiltVectorIndex) -> ApplyOutcome {
+        let Some(claimed_segments) = self.merging.get(&claim) else {
+            return ApplyOutcome::NoOp("the claim is not active");
+        };
+        let mut segments = self.segments.clone();
+        remove_indexes(&mut segments, |key| {
+            built.replaced.iter().any(|replaced| replaced == key)
+        });
+        for member in &built.members {
+            let position = self.segment_at(member.segment);
+            let position = position.filter(|_| claimed_segments.contains(&member.segment));
+            let Some(segment) = position.and_then(|position| segments.get_mut(position)) else {
+                return ApplyOutcome::NoOp("a segment is not one of the claim");
+            };
+            Arc::make_mut(segment).vector_indexes.push(IndexedRows {
+                index: Arc::clone(&built.index),
+                rows: member.rows,
+                numbering: member.numbering.clone(),
+            });
+            if !segment.has_consistent_vector_indexes() {
+                return ApplyOutcome::NoOp("the index does not fit the rows of a segment");
+            }
+        }
+        self.segments = segments;
+        self.end_claim(claim);
+        ApplyOutcome::Effective
+    }
+
+    fn apply_drop_vector_index(&mut self, directory: &str) -> ApplyOutcome {
+        if remove_indexes(&mut self.segments, |key| key == directory) {
+            ApplyOutcome::Effective
+        } else {
+            ApplyOutcome::NoOp("there is no such vector index")
+        }
     }
 }

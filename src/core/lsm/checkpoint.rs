@@ -1,16 +1,13 @@
-//! Checkpoints and snapshots, and the state transitions that fork, name and restore them.
+//! Checkpoints and snapshots.
 //!
 //! Reasons: `docs/decisions/0012-branches-pin-files.md`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::ClaimKind;
-use super::segment::{BitmapLocation, Segment, SegmentId};
-use super::settings;
-use super::state::{ApplyOutcome, Lifecycle, State};
+use super::segment::{BitmapLocation, Segment};
 use super::vector_index::{self, distinct_objects, remove_indexes};
 use crate::types::{NamespaceId, NamespaceSchema, ObjectRef, Timestamp, WalSeq};
 
@@ -44,16 +41,6 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The flushed contents of `state`, which are those of position `seq`.
-    pub fn of(state: &State, seq: WalSeq) -> Self {
-        Self {
-            seq,
-            schema: Arc::clone(&state.schema),
-            config: settings::inherited(&state.config),
-            segments: state.segments.clone(),
-        }
-    }
-
     /// The position after which a log can start from it. The segments may come from merges that were claimed after `seq`, and
     /// the new log must not repeat their claims.
     pub fn fork_seq(&self) -> WalSeq {
@@ -143,141 +130,11 @@ pub enum RestoreSource {
     Claim(WalSeq),
 }
 
-impl State {
-    /// Whether a snapshot holds the manifest at `seq`.
-    pub fn has_snapshot_of(&self, seq: WalSeq) -> bool {
-        self.snapshots
-            .values()
-            .any(|snapshot| snapshot.manifest == seq)
-    }
-
-    /// Whether the state references every object of a checkpoint, so that none of them has become garbage.
-    pub fn covers(&self, checkpoint: &Checkpoint) -> bool {
-        let own_paths: BTreeSet<&str> = self.objects().map(|object| object.path.as_str()).collect();
-        checkpoint
-            .objects()
-            .all(|object| own_paths.contains(object.path.as_str()))
-    }
-
-    /// Whether the segments still hold the contents of a checkpoint of this log, whatever was merged or indexed since.
-    ///
-    /// Their documents change only with `loaded_at` and `flushed_seq`. A bulk load raises the latter to its claim, which precedes its rows, so at the
-    /// checkpoint's own position only a fork or a restore is known to be included.
-    pub fn is_unchanged_since(&self, checkpoint: &Checkpoint) -> bool {
-        let is_included = self.flushed_seq < checkpoint.seq
-            || (self.flushed_seq == checkpoint.seq && self.reset_at == Some(checkpoint.seq));
-        is_included
-            && !self.has_load_after(checkpoint.seq)
-            && self.schema == checkpoint.schema
-            && settings::inherited(&self.config) == checkpoint.config
-    }
-
-    /// Whether the objects of a restore are guaranteed to exist.
-    pub fn can_restore(&self, source: RestoreSource) -> bool {
-        match source {
-            RestoreSource::Snapshot(manifest) => self.has_snapshot_of(manifest),
-            RestoreSource::Claim(claim) => self.claims.get(&claim) == Some(&ClaimKind::Write),
-        }
-    }
-
-    /// The position of the last fork or restore; 0 if there was none. The log before it does not explain today's documents.
-    pub fn reset_seq(&self) -> WalSeq {
-        self.reset_at.unwrap_or_default()
-    }
-
-    /// Starts a log from a checkpoint.
-    pub(super) fn apply_fork(&mut self, checkpoint: &Checkpoint, parent: Option<&Parent>) {
-        self.schema = Arc::clone(&checkpoint.schema);
-        self.config.clone_from(&checkpoint.config);
-        self.segments.clone_from(&checkpoint.segments);
-        // Earlier versions ignored `fork_seq`, and left such logs to the reaper.
-        if checkpoint.fork_seq() > self.seq {
-            self.renumber_segments();
-        }
-        self.parent = parent.cloned();
-        self.reset();
-        if parent.is_some() {
-            let base = Snapshot {
-                seq: self.seq,
-                manifest: self.seq,
-                created_at: self.created_at,
-                rows: checkpoint.rows(),
-            };
-            Arc::make_mut(&mut self.snapshots).insert(MERGE_BASE.to_owned(), base);
-        }
-    }
-
-    /// A released manifest may already be deleted, so it cannot become a snapshot.
-    pub(super) fn apply_snapshots(
-        &mut self,
-        changes: &BTreeMap<String, Option<Snapshot>>,
-    ) -> ApplyOutcome {
-        if self.life != Lifecycle::Live {
-            return ApplyOutcome::NoOp("the namespace is dropped");
-        }
-        let is_retained = |new: &Snapshot| {
-            new.seq <= new.manifest && new.manifest < self.seq && !self.has_released(new.manifest)
-        };
-        if !changes.values().flatten().all(is_retained) {
-            return ApplyOutcome::NoOp("the state is not retained");
-        }
-        let snapshots = Arc::make_mut(&mut self.snapshots);
-        for (name, change) in changes {
-            match change {
-                Some(snapshot) => snapshots.insert(name.clone(), *snapshot),
-                None => snapshots.remove(name),
-            };
-        }
-        self.level = self.level.max(LEVEL.into());
-        ApplyOutcome::Effective
-    }
-
-    /// Replaces all documents and the schema. The segments get new ids, since their deletions start a new history, and all
-    /// claims end, since their work builds on the replaced documents.
-    pub(super) fn apply_restore(
-        &mut self,
-        source: RestoreSource,
-        checkpoint: &Checkpoint,
-    ) -> ApplyOutcome {
-        if self.life != Lifecycle::Live || self.settings().read_only {
-            return ApplyOutcome::NoOp("the namespace is dropped or read-only");
-        }
-        if !self.can_restore(source) {
-            return ApplyOutcome::NoOp("the snapshot or the claim is gone");
-        }
-        self.schema = Arc::new(NamespaceSchema {
-            next_attr_id: checkpoint.schema.next_attr_id.max(self.schema.next_attr_id),
-            ..NamespaceSchema::clone(&checkpoint.schema)
-        });
-        self.segments.clone_from(&checkpoint.segments);
-        self.renumber_segments();
-        self.claims.clear();
-        self.merging.clear();
-        self.reset();
-        ApplyOutcome::Effective
-    }
-
-    /// Gives all segments ids under this entry.
-    fn renumber_segments(&mut self) {
-        let claim = self.seq;
-        for (segment, n) in self.segments.iter_mut().zip(0..) {
-            Arc::make_mut(segment).id = SegmentId { claim, n };
-        }
-    }
-
-    /// Leaves no tail: the segments hold everything up to this entry.
-    fn reset(&mut self) {
-        self.flushed_seq = self.seq;
-        self.reset_at = Some(self.seq);
-        self.level = self.level.max(LEVEL.into());
-        self.blocks.drain(..self.blocks.len().saturating_sub(1));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::lsm::entry::Id16;
+    use crate::lsm::state::{ApplyOutcome, State};
     use crate::lsm::tests::{claimed, flush, segment, step};
     use crate::lsm::{Entry, Rotation, SlotHeader};
     use crate::types::Nonce;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::checkpoint::{Parent, Snapshot};
+use super::checkpoint::{Checkpoint, Parent, RestoreSource, Snapshot};
 use super::entry::{ClaimKind, Id16, KeyedRequest};
-use super::segment::{Segment, SegmentId};
+use super::segment::{Segment, SegmentId, VectorIndex};
 use super::settings;
 use super::types::Rotation;
-use super::vector_index::distinct_objects;
+use super::vector_index::{distinct_objects, vector_index_files};
 use crate::types::settings::Settings;
 use crate::types::{NamespaceSchema, Nonce, ObjectRef, SlotHash, SlotName, Timestamp, WalSeq};
 
@@ -277,6 +277,96 @@ impl State {
     pub fn restored_by(&self) -> u64 {
         self.restored.unwrap_or(0)
     }
+
+    /// Whether a snapshot holds the manifest at `seq`.
+    pub fn has_snapshot_of(&self, seq: WalSeq) -> bool {
+        self.snapshots
+            .values()
+            .any(|snapshot| snapshot.manifest == seq)
+    }
+
+    /// Whether the state references every object of a checkpoint, so that none of them has become garbage.
+    pub fn covers(&self, checkpoint: &Checkpoint) -> bool {
+        let own_paths: BTreeSet<&str> = self.objects().map(|object| object.path.as_str()).collect();
+        checkpoint
+            .objects()
+            .all(|object| own_paths.contains(object.path.as_str()))
+    }
+
+    /// Whether the segments still hold the contents of a checkpoint of this log, whatever was merged or indexed since.
+    ///
+    /// Their documents change only with `loaded_at` and `flushed_seq`. A bulk load raises the latter to its claim, which precedes its rows, so at the
+    /// checkpoint's own position only a fork or a restore is known to be included.
+    pub fn is_unchanged_since(&self, checkpoint: &Checkpoint) -> bool {
+        let is_included = self.flushed_seq < checkpoint.seq
+            || (self.flushed_seq == checkpoint.seq && self.reset_at == Some(checkpoint.seq));
+        is_included
+            && !self.has_load_after(checkpoint.seq)
+            && self.schema == checkpoint.schema
+            && settings::inherited(&self.config) == checkpoint.config
+    }
+
+    /// Whether the objects of a restore are guaranteed to exist.
+    pub fn can_restore(&self, source: RestoreSource) -> bool {
+        match source {
+            RestoreSource::Snapshot(manifest) => self.has_snapshot_of(manifest),
+            RestoreSource::Claim(claim) => self.claims.get(&claim) == Some(&ClaimKind::Write),
+        }
+    }
+
+    /// The position of the last fork or restore; 0 if there was none. The log before it does not explain today's documents.
+    pub fn reset_seq(&self) -> WalSeq {
+        self.reset_at.unwrap_or_default()
+    }
+
+    /// Whether the claim of a load still protects its files.
+    pub fn is_loading(&self, claim: WalSeq) -> bool {
+        self.claims.get(&claim) == Some(&ClaimKind::Write)
+    }
+
+    /// Whether a load was published after `seq`. It changes the documents of the segments without raising `flushed_seq`.
+    pub fn has_load_after(&self, seq: WalSeq) -> bool {
+        self.loaded_at > Some(seq)
+    }
+
+    /// The vector indexes of the live segments, each once.
+    pub fn vector_indexes(&self) -> Vec<&Arc<VectorIndex>> {
+        let mut indexes: Vec<&Arc<VectorIndex>> = Vec::new();
+        let segments = self.segments.iter();
+        for indexed in segments.flat_map(|segment| &segment.vector_indexes) {
+            if indexes.iter().all(|seen| seen.key() != indexed.index.key()) {
+                indexes.push(&indexed.index);
+            }
+        }
+        indexes
+    }
+
+    /// The size of all files of the vector indexes.
+    pub fn vector_index_bytes(&self) -> u64 {
+        vector_index_files(&self.segments)
+            .map(|file| file.bytes)
+            .sum()
+    }
+
+    /// Finds a file of a vector index by its key.
+    pub fn vector_index_file(&self, key: &str) -> Option<(&Arc<VectorIndex>, &ObjectRef)> {
+        let segments = self.segments.iter();
+        segments
+            .flat_map(|segment| &segment.vector_indexes)
+            .find_map(|indexed| {
+                let file = indexed.files().find(|file| file.path == key)?;
+                Some((&indexed.index, file))
+            })
+    }
+
+    /// The output of a compaction, without the indexes that were removed while it ran: their files may be gone.
+    pub(super) fn without_removed_indexes(&self, output: &Segment) -> Segment {
+        let mut output = output.clone();
+        output
+            .vector_indexes
+            .retain(|indexed| self.vector_index_file(indexed.index.key()).is_some());
+        output
+    }
 }
 
 fn block_anchor(block: &Block) -> Anchor {
@@ -298,4 +388,16 @@ pub enum BatchStatus {
     Absent,
     /// Unknown: the retained batch ids do not reach back far enough.
     Forgotten,
+}
+
+impl Checkpoint {
+    /// The flushed contents of `state`, which are those of position `seq`.
+    pub fn of(state: &State, seq: WalSeq) -> Self {
+        Self {
+            seq,
+            schema: Arc::clone(&state.schema),
+            config: settings::inherited(&state.config),
+            segments: state.segments.clone(),
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Vector indexes that span segments: their metadata, and the state transitions that add and remove them.
+//! Vector indexes that span segments: their metadata, and their files.
 //!
 //! Each segment lists the indexes that cover its rows, and an index lives as long as one segment does so. Checkpoints, pins and
 //! garbage collection therefore treat its files like any other file of a segment. An index is derived: removing it is always safe,
@@ -12,8 +12,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::segment::{IndexedRows, RowNumbers, Segment, SegmentId, VectorIndex};
-use super::state::{ApplyOutcome, State};
-use crate::types::{AttrId, NamespaceSchema, ObjectRef, WalSeq};
+use crate::types::{AttrId, NamespaceSchema, ObjectRef};
 
 /// The format level that introduced vector indexes across segments.
 pub const LEVEL: u16 = 6;
@@ -66,7 +65,7 @@ pub(super) fn distinct_objects(segments: &[Arc<Segment>]) -> impl Iterator<Item 
 }
 
 /// The files of the vector indexes of some segments, each once.
-fn vector_index_files(segments: &[Arc<Segment>]) -> impl Iterator<Item = &ObjectRef> {
+pub(super) fn vector_index_files(segments: &[Arc<Segment>]) -> impl Iterator<Item = &ObjectRef> {
     let mut seen_keys = BTreeSet::new();
     let all_indexed = segments.iter().flat_map(|segment| &segment.vector_indexes);
     all_indexed.flat_map(move |indexed| {
@@ -124,88 +123,6 @@ impl Segment {
     }
 }
 
-impl State {
-    /// The vector indexes of the live segments, each once.
-    pub fn vector_indexes(&self) -> Vec<&Arc<VectorIndex>> {
-        let mut indexes: Vec<&Arc<VectorIndex>> = Vec::new();
-        let segments = self.segments.iter();
-        for indexed in segments.flat_map(|segment| &segment.vector_indexes) {
-            if indexes.iter().all(|seen| seen.key() != indexed.index.key()) {
-                indexes.push(&indexed.index);
-            }
-        }
-        indexes
-    }
-
-    /// The size of all files of the vector indexes.
-    pub fn vector_index_bytes(&self) -> u64 {
-        vector_index_files(&self.segments)
-            .map(|file| file.bytes)
-            .sum()
-    }
-
-    /// Finds a file of a vector index by its key.
-    pub fn vector_index_file(&self, key: &str) -> Option<(&Arc<VectorIndex>, &ObjectRef)> {
-        let segments = self.segments.iter();
-        segments
-            .flat_map(|segment| &segment.vector_indexes)
-            .find_map(|indexed| {
-                let file = indexed.files().find(|file| file.path == key)?;
-                Some((&indexed.index, file))
-            })
-    }
-
-    /// Rows are immutable and the claim keeps compactions away, so only a revocation conflicts.
-    pub(super) fn apply_vector_index(
-        &mut self,
-        claim: WalSeq,
-        built: &BuiltVectorIndex,
-    ) -> ApplyOutcome {
-        let Some(claimed_segments) = self.merging.get(&claim) else {
-            return ApplyOutcome::NoOp("the claim is not active");
-        };
-        let mut segments = self.segments.clone();
-        remove_indexes(&mut segments, |key| {
-            built.replaced.iter().any(|replaced| replaced == key)
-        });
-        for member in &built.members {
-            let position = self.segment_at(member.segment);
-            let position = position.filter(|_| claimed_segments.contains(&member.segment));
-            let Some(segment) = position.and_then(|position| segments.get_mut(position)) else {
-                return ApplyOutcome::NoOp("a segment is not one of the claim");
-            };
-            Arc::make_mut(segment).vector_indexes.push(IndexedRows {
-                index: Arc::clone(&built.index),
-                rows: member.rows,
-                numbering: member.numbering.clone(),
-            });
-            if !segment.has_consistent_vector_indexes() {
-                return ApplyOutcome::NoOp("the index does not fit the rows of a segment");
-            }
-        }
-        self.segments = segments;
-        self.end_claim(claim);
-        ApplyOutcome::Effective
-    }
-
-    pub(super) fn apply_drop_vector_index(&mut self, directory: &str) -> ApplyOutcome {
-        if remove_indexes(&mut self.segments, |key| key == directory) {
-            ApplyOutcome::Effective
-        } else {
-            ApplyOutcome::NoOp("there is no such vector index")
-        }
-    }
-
-    /// The output of a compaction, without the indexes that were removed while it ran: their files may be gone.
-    pub(super) fn without_removed_indexes(&self, output: &Segment) -> Segment {
-        let mut output = output.clone();
-        output
-            .vector_indexes
-            .retain(|indexed| self.vector_index_file(indexed.index.key()).is_some());
-        output
-    }
-}
-
 /// Removes the indexes whose key passes `is_removed`. Returns whether there were any.
 pub(super) fn remove_indexes(
     segments: &mut [Arc<Segment>],
@@ -226,8 +143,10 @@ pub(super) fn remove_indexes(
 pub(super) mod tests {
     use super::*;
     use crate::lsm::entry::ClaimKind;
+    use crate::lsm::state::{ApplyOutcome, State};
     use crate::lsm::tests::{claimed, flush, segment, step};
     use crate::lsm::{Checkpoint, Entry, MergeInput};
+    use crate::types::WalSeq;
 
     fn file(path: String) -> ObjectRef {
         ObjectRef {

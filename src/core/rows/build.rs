@@ -12,10 +12,11 @@ use arrow_buffer::{OffsetBuffer, ScalarBuffer};
 use arrow_schema::ArrowError;
 use arrow_schema::{DataType, SchemaRef};
 
+use super::offsets::{column_too_large, push_bytes, push_text};
 use super::sparse::SparseBuilder;
 use super::vectors::VectorBuilder;
 use super::{ids, layout};
-use crate::error::{Code, Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::types::{
     AttrId, AttributeType, DocId, IdKind, NamespaceSchema, ScalarType, Timestamp, Value,
 };
@@ -351,33 +352,6 @@ impl RowsBuilder {
         let batch = RecordBatch::try_new(self.schema, columns).map_err(arrow_error)?;
         Ok((self.ids, batch))
     }
-}
-
-pub(super) fn push_text(builder: &mut StringBuilder, text: &str) -> Result<()> {
-    let bytes = builder.values_slice().len().saturating_add(text.len());
-    if i32::try_from(bytes).is_err() {
-        return Err(column_too_large());
-    }
-    builder.append_value(text);
-    Ok(())
-}
-
-/// Adds bytes to a column. Errors: `TooLarge` if the column would exceed 2 GiB.
-pub fn push_bytes(builder: &mut BinaryBuilder, bytes: &[u8]) -> Result<()> {
-    let total = builder.values_slice().len().saturating_add(bytes.len());
-    if i32::try_from(total).is_err() {
-        return Err(column_too_large());
-    }
-    builder.append_value(bytes);
-    Ok(())
-}
-
-pub(super) fn column_too_large() -> Error {
-    Error::new(
-        ErrorKind::TooLarge,
-        Code::TooLarge,
-        "one attribute's values in one batch exceed 2 GiB",
-    )
 }
 
 fn wrong_type(found: &Value) -> Error {

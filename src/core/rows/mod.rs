@@ -21,6 +21,7 @@ mod hidden;
 pub mod ids;
 pub mod layout;
 pub mod lineage;
+pub mod offsets;
 pub mod overlay;
 pub mod raw;
 pub mod revert;

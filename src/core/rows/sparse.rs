@@ -126,11 +126,11 @@ impl SparseBuilder {
     /// Errors: `TooLarge` if the column would exceed 2 GiB.
     pub fn push(&mut self, entries: &[Entry]) -> Result<()> {
         for (dim, weight) in entries {
-            super::build::push_text(&mut self.dims, dim)?;
+            super::offsets::push_text(&mut self.dims, dim)?;
             self.weights.push(f16::from_f32(*weight));
         }
         let end =
-            i32::try_from(self.weights.len()).map_err(|_| super::build::column_too_large())?;
+            i32::try_from(self.weights.len()).map_err(|_| super::offsets::column_too_large())?;
         self.offsets.push(end);
         self.nulls.append_non_null();
         Ok(())

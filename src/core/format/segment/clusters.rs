@@ -9,7 +9,7 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 
 use super::executor::{Halves, PairExecutor};
-use super::footer::names;
+use super::head::names;
 use crate::error::Result;
 use crate::format::frame::{Cursor, corrupt};
 use crate::rows::{self, vectors::VectorColumn};

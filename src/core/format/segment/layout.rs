@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::clusters::is_indexed;
-use super::footer::{Footer, names};
+use super::footer::Footer;
+use super::head::names;
 use super::metadata;
 use crate::lsm::Segment;
 use crate::types::{

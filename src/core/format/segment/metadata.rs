@@ -15,7 +15,7 @@ use parquet::file::metadata::{
 use parquet::file::page_index::offset_index::PageLocation;
 
 use super::dialect::{self, Dialect};
-use super::footer::{Column, Head};
+use super::head::{Column, Head};
 use crate::error::Result;
 use crate::format::frame::corrupt;
 use crate::rows::layout;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::footer::{Head, names, section_name, text_section_name};
+use super::head::{Head, names, section_name, text_section_name};
 use super::tenants::TenantCodes;
 use super::vectors::VectorPages;
 use crate::error::Result;

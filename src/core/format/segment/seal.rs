@@ -10,10 +10,9 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::clusters::{self, SharedClusters};
 use super::dialect::Dialect;
 use super::executor::{InlineExecutor, PairExecutor, join};
-use super::footer::{
-    ColumnHead, FooterDraft, Head, RowOrder, names, section_name, text_section_name,
-};
+use super::footer::FooterDraft;
 use super::grain::Grain;
+use super::head::{ColumnHead, Head, RowOrder, names, section_name, text_section_name};
 use super::id_filter::IdFilter;
 use super::sums::{BlockSums, SUM_BLOCK_BYTES};
 use super::vectors::{Page, VectorPages};

@@ -8,7 +8,8 @@ use bytes::Bytes;
 
 use super::clusters::VectorClusters;
 use super::columns::{self, ColumnRead};
-use super::footer::{Footer, Head};
+use super::footer::Footer;
+use super::head::Head;
 use crate::error::{Error, Result};
 use crate::index::{self, IndexCoverage, Pages};
 use crate::types::{AttrId, DistanceMetric, FooterRef, NamespaceSchema};

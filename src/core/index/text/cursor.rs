@@ -3,10 +3,22 @@
 use std::ops::Range;
 
 use super::list::{Block, List, any_bit_in};
-use super::search::Addend;
+use super::postings::Postings;
+use super::score::Scorer;
 use super::sums::WINDOW_ROWS;
 use crate::error::Result;
 use crate::filter::RowMask;
+
+/// A text clause of a weighted sum.
+#[derive(Debug, Clone, Copy)]
+pub struct Addend<'a> {
+    /// The lists.
+    pub postings: &'a Postings,
+    /// The scorer.
+    pub scorer: &'a Scorer,
+    /// The weight, which must neither underflow nor overflow a score.
+    pub factor: f64,
+}
 
 /// The scoring of one token.
 #[derive(Clone, Copy)]

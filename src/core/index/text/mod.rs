@@ -26,11 +26,12 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub use build::{TextDetail, TextDraft, build_text};
+pub use cursor::Addend;
 pub use memory::TextInMemory;
 pub use occurrences::Occurrences;
 pub use postings::{Corpus, Postings};
 pub use score::Scorer;
-pub use search::{Addend, near_best};
+pub use search::near_best;
 pub use terms::{LocatedTerms, Term};
 pub use verify::{verify_positions, verify_text};
 

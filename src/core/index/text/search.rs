@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::Range;
 
-use super::cursor::Cursor;
+use super::cursor::{Addend, Cursor};
 use super::list::any_bit_in;
 use super::postings::Postings;
 use super::score::Scorer;
@@ -27,17 +27,6 @@ const POSTINGS_PER_LOOKUP: usize = 8;
 
 /// The relative error that rounding may leave in a weighted sum, with a wide margin.
 const SUM_ERROR_MAX: f64 = 1e-9;
-
-/// A text clause of a weighted sum.
-#[derive(Debug, Clone, Copy)]
-pub struct Addend<'a> {
-    /// The lists.
-    pub postings: &'a Postings,
-    /// The scorer.
-    pub scorer: &'a Scorer,
-    /// The weight, which must neither underflow nor overflow a score.
-    pub factor: f64,
-}
 
 /// A collector of scored rows.
 trait Collector {
