@@ -12,8 +12,8 @@ mod pipe;
 use std::sync::Arc;
 
 use elacsym_types::types::DistanceMetric;
+use elacsym_vector::executor::SerialExecutor;
 use elacsym_vector::ivf::DEFAULT_MISS_RATE;
-use elacsym_vector::ivf::build::SerialExecutor;
 use elacsym_vector::leaves::{BuildOptions, Builder, Directory, Progress, Search};
 use elacsym_vector::{PreparedQuery, TopK, kernel};
 

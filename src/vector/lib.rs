@@ -6,6 +6,7 @@
 
 mod clustering;
 mod distance;
+pub mod executor;
 mod flat;
 pub mod ivf;
 pub mod kernel;

@@ -13,8 +13,8 @@ use elacsym::format::vector_index::{
 use elacsym::lsm::vector_index::{BuiltVectorIndex, IndexMember};
 use elacsym::lsm::{Entry, IndexedRows, RowNumbers, SegmentId, State, VectorIndex};
 use elacsym::types::{DistanceMetric, ObjectRef, WalSeq};
+use elacsym::vector::executor::SerialExecutor;
 use elacsym::vector::ivf::DEFAULT_MISS_RATE;
-use elacsym::vector::ivf::build::SerialExecutor;
 use elacsym::vector::leaves::{BuildOptions, Builder, Progress, Search};
 
 use super::{goldens, values};

@@ -21,6 +21,9 @@ const ACYCLIC_FOLDERS: &[&str] = &[
     "src/engine/read/",
     "src/engine/write/",
     "src/types/types/",
+    "src/vector/ivf/",
+    "src/vector/kernel/",
+    "src/vector/leaves/",
 ];
 
 /// A module, as the segments of its path in the repository: `src api wire json`.

@@ -6,17 +6,16 @@
 use std::ops::Range;
 
 use super::clusters::Clusters;
-use super::division::ClusterMembers;
+use super::division::{CLUSTER_ROWS, ClusterMembers, place};
 use super::index::Index;
 use super::reach::Reach;
 use super::tree::Tree;
 use crate::clustering::outliers;
 use crate::clustering::rng::SplitMix64;
+use crate::executor::RangeExecutor;
 use crate::rabitq::{RowCodeBits, Space};
 use crate::types::DistanceMetric;
 
-/// Target rows per cluster.
-pub(super) const CLUSTER_ROWS: usize = 256;
 /// Maximum cluster count; training is quadratic in it.
 const CLUSTERS_MAX: usize = 16_384;
 /// Sampled rows per cluster.
@@ -38,22 +37,6 @@ pub fn is_similar_size(rows: u64, other_rows: u64) -> bool {
 pub fn is_shared(rows: u32, clusters: &Clusters) -> bool {
     let max_rows = SIZE_RATIO_MAX * CLUSTER_ROWS as u64 * clusters.len() as u64;
     is_similar_size(rows.into(), clusters.rows() as u64) && u64::from(rows) <= max_rows
-}
-
-/// An executor that splits a range and processes the parts, serially or in parallel.
-pub trait RangeExecutor {
-    /// Runs `work` on parts that cover `0..end` and returns the results in order.
-    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T>;
-}
-
-/// Processes the whole range as one part.
-#[derive(Debug)]
-pub struct SerialExecutor;
-
-impl RangeExecutor for SerialExecutor {
-    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
-        vec![work(0..end)]
-    }
 }
 
 /// Builds an index of `rows` rows, running each step on `executor`; `read_row` writes the `dims` components of a row. Reuses the
@@ -197,25 +180,5 @@ pub fn assign(
         let batch: Vec<u32> = (start..end).collect();
         place(space, &batch, &read_row, &mut placed);
         tree.assign(&placed, assignments);
-    }
-}
-
-/// Overwrites `placed_rows` with the placed vectors of `rows`.
-pub(super) fn place(
-    space: &Space,
-    rows: &[u32],
-    read_row: impl Fn(u32, &mut [f32]),
-    placed_rows: &mut Vec<f32>,
-) {
-    let dims = space.padded_dims();
-    placed_rows.resize(rows.len() * dims, 0.0);
-    // All are read first, so that the cache misses of scattered rows overlap.
-    for (row, placed) in rows.iter().zip(placed_rows.chunks_exact_mut(dims)) {
-        read_row(*row, &mut placed[..space.dims()]);
-    }
-    let mut vector = vec![0.0; space.dims()];
-    for placed in placed_rows.chunks_exact_mut(dims) {
-        vector.copy_from_slice(&placed[..space.dims()]);
-        space.place(&vector, placed);
     }
 }

@@ -1,8 +1,7 @@
 //! Cluster ranking by distance from a query, by a scan of the centroid codes.
 
-use super::clusters::Clusters;
+use super::clusters::{ClusterBytes, Clusters};
 use super::index::Cluster;
-use super::scan::ClusterBytes;
 use crate::clustering::cutoff::{SortKey, partition};
 use crate::kernel::{self, distance_squared, ones};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes, step};

@@ -3,14 +3,16 @@
 use std::ops::Range;
 
 use super::index::Cluster;
-use super::reach::Reach;
-use super::search::{DEFAULT_MISS_RATE, PILOT_MISS_SHARE};
+use super::reach::{DEFAULT_MISS_RATE, PILOT_MISS_SHARE, Reach};
 use crate::clustering::outliers;
 use crate::kernel;
 use crate::rabitq::{
     BLOCK_ROWS, RowCodeBits, Space, add_biases, encode_cluster, scaled_to, scan_bytes,
 };
 use crate::types::DistanceMetric;
+
+/// Bytes of scan codes that are prefetched for a cluster. Its scan prefetches the rest, block by block.
+const PREFETCHED_BYTES: usize = 3 << 10;
 
 /// A row count small enough to rerank exactly when codes cannot separate the rows.
 const OUTLIER_ROWS_MAX: u32 = 32;
@@ -405,5 +407,24 @@ impl CentroidCodes {
             centroid_codes.spreads.push(spreads.fold(0.0, f32::max));
         }
         centroid_codes
+    }
+}
+
+/// The encoded data of one cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct ClusterBytes<'a> {
+    /// The row in each slot, `u32` little-endian.
+    pub rows: &'a [u8],
+    /// Scan blocks.
+    pub scan: &'a [u8],
+    /// Row codes, one per slot. Without any, the scan codes alone select the candidates, which are then many more.
+    pub codes: &'a [u8],
+}
+
+impl ClusterBytes<'_> {
+    /// Prefetches the first scan codes. Clusters are scattered, and a cache miss costs as much as the scan.
+    #[inline]
+    pub fn prefetch(scan: &[u8]) {
+        kernel::prefetch(&scan[..scan.len().min(PREFETCHED_BYTES)]);
     }
 }

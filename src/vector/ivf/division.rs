@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use super::build::{CLUSTER_ROWS, place};
 use super::clumps;
 use super::index::{Cluster, Index};
 use super::tree::Tree;
@@ -10,6 +9,9 @@ use crate::clustering::kmeans::{self, chosen_rows};
 use crate::clustering::outliers;
 use crate::kernel;
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster};
+
+/// Target rows per cluster.
+pub(super) const CLUSTER_ROWS: usize = 256;
 
 /// Larger clusters are split.
 const CLUSTER_ROWS_MAX: usize = 4 * CLUSTER_ROWS;
@@ -212,4 +214,24 @@ fn gather_members(
     let row_numbers = members.iter().map(|member| rows[*member as usize]);
     let vectors = chosen_rows(placed, dims, members).flatten();
     (row_numbers.collect(), vectors.copied().collect())
+}
+
+/// Overwrites `placed_rows` with the placed vectors of `rows`.
+pub(super) fn place(
+    space: &Space,
+    rows: &[u32],
+    read_row: impl Fn(u32, &mut [f32]),
+    placed_rows: &mut Vec<f32>,
+) {
+    let dims = space.padded_dims();
+    placed_rows.resize(rows.len() * dims, 0.0);
+    // All are read first, so that the cache misses of scattered rows overlap.
+    for (row, placed) in rows.iter().zip(placed_rows.chunks_exact_mut(dims)) {
+        read_row(*row, &mut placed[..space.dims()]);
+    }
+    let mut vector = vec![0.0; space.dims()];
+    for placed in placed_rows.chunks_exact_mut(dims) {
+        vector.copy_from_slice(&placed[..space.dims()]);
+        space.place(&vector, placed);
+    }
 }

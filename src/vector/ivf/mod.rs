@@ -13,6 +13,7 @@ mod clusters;
 mod division;
 mod index;
 mod neighbours;
+mod pilot;
 mod reach;
 mod scan;
 mod search;
@@ -23,12 +24,11 @@ mod tree;
 
 pub use build::cluster_count;
 pub use choose::ClusterProbe;
-pub use clusters::{Clusters, RowSlot, Slots};
+pub use clusters::{ClusterBytes, Clusters, RowSlot, Slots};
 pub use division::ClusterMembers;
 pub use index::{Cluster, Index};
-pub use reach::Reach;
-pub use scan::ClusterBytes;
-pub use search::{Candidate, DEFAULT_MISS_RATE, Search, SearchTarget, SearchWork, deviations};
+pub use reach::{DEFAULT_MISS_RATE, Reach};
+pub use search::{Candidate, Search, SearchTarget, SearchWork, deviations};
 pub use tree::Tree;
 
 #[doc(hidden)]

@@ -4,7 +4,7 @@
 //! comparisons after them, so that no mispredicted branch waits for a product.
 
 use super::choose::ClusterProbe;
-use super::clusters::Clusters;
+use super::clusters::{ClusterBytes, Clusters};
 use super::shortlist::Shortlist;
 use crate::kernel::{distance_squared, ones, prefetch};
 use crate::rabitq::{
@@ -13,32 +13,11 @@ use crate::rabitq::{
 
 /// Rows refined per batch.
 const BATCH_ROWS: usize = 16;
-/// Bytes of scan codes that are prefetched for a cluster. Its scan prefetches the rest, block by block.
-const PREFETCHED_BYTES: usize = 3 << 10;
 /// Sampling interval for rows that the filter rejects. Their count among the nearest determines how far to search.
 const REJECTED_SAMPLE_INTERVAL: usize = 8;
 /// The share of the error bound that holds for candidates from scan codes alone, each of which is a request to a remote store. On text
 /// embeddings it halves their number, and loses 0.5 to 1.3 % of the nearest rows at the default miss rate.
 const UNREFINED_DEVIATIONS_SHARE: f32 = 0.78;
-
-/// The encoded data of one cluster.
-#[derive(Debug, Clone, Copy)]
-pub struct ClusterBytes<'a> {
-    /// The row in each slot, `u32` little-endian.
-    pub rows: &'a [u8],
-    /// Scan blocks.
-    pub scan: &'a [u8],
-    /// Row codes, one per slot. Without any, the scan codes alone select the candidates, which are then many more.
-    pub codes: &'a [u8],
-}
-
-impl ClusterBytes<'_> {
-    /// Prefetches the first scan codes. Clusters are scattered, and a cache miss costs as much as the scan.
-    #[inline]
-    pub fn prefetch(scan: &[u8]) {
-        prefetch(&scan[..scan.len().min(PREFETCHED_BYTES)]);
-    }
-}
 
 /// The results of all scans of a search.
 #[derive(Debug)]

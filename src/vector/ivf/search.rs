@@ -3,17 +3,12 @@
 use std::sync::Arc;
 
 use super::choose::{ClusterProbe, Ranking};
-use super::clusters::{Clusters, RowSlot};
-use super::scan::{ClusterBytes, Results, Scan};
+use super::clusters::{ClusterBytes, Clusters, RowSlot};
+use super::reach::DEFAULT_MISS_RATE;
+use super::scan::{Results, Scan};
 use super::shortlist::ShortlistEntry;
 use crate::kernel;
 use crate::rabitq::CodeQuery;
-
-/// The default miss rate (1 - recall).
-pub const DEFAULT_MISS_RATE: f64 = 0.02;
-/// The share of the miss rate that pilots may lose in unprobed clusters. Short queries, which are unlike the rows, lose two and a
-/// half times as much in a large index of text embeddings; quantization loses next to nothing.
-pub(super) const PILOT_MISS_SHARE: f64 = 0.4;
 
 /// The error bound for estimated distances, in standard deviations, at which quantization uses little of the miss budget.
 ///

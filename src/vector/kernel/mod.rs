@@ -24,6 +24,8 @@ pub(crate) mod tests;
 #[cfg(all(target_arch = "aarch64", not(miri)))]
 mod aarch64;
 #[cfg(all(target_arch = "x86_64", not(miri)))]
+mod sse;
+#[cfg(all(target_arch = "x86_64", not(miri)))]
 mod x86_64;
 
 use codes::CodeKernels;
@@ -116,7 +118,7 @@ pub fn prefetch<T>(values: &[T]) {
     {
         let (start, mut offset) = (values.as_ptr(), 0);
         while offset < size_of_val(values) {
-            x86_64::prefetch(start.wrapping_byte_add(offset).cast());
+            sse::prefetch(start.wrapping_byte_add(offset).cast());
             offset += 64;
         }
     }

@@ -2,11 +2,12 @@
 
 use std::arch::is_x86_feature_detected;
 use std::arch::x86_64::{
-    __m256, _CMP_LE_OQ, _MM_HINT_T0, _mm_add_ps, _mm_add_ss, _mm_cvtss_f32, _mm_movehl_ps,
-    _mm_prefetch, _mm_shuffle_ps, _mm256_castps256_ps128, _mm256_cmp_ps, _mm256_extractf128_ps,
-    _mm256_loadu_ps, _mm256_movemask_ps, _mm256_set1_ps,
+    __m256, _CMP_LE_OQ, _mm_add_ps, _mm_add_ss, _mm_cvtss_f32, _mm_movehl_ps, _mm_shuffle_ps,
+    _mm256_castps256_ps128, _mm256_cmp_ps, _mm256_extractf128_ps, _mm256_loadu_ps,
+    _mm256_movemask_ps, _mm256_set1_ps,
 };
 
+use super::sse::prefetch;
 use super::{Kernels, codes};
 
 /// Differs from [`AVX512`] only in its code kernels.
@@ -49,12 +50,6 @@ pub(super) static AVX2: Kernels = Kernels {
     products: avx2::products,
     codes: &codes::avx2::AVX2,
 };
-
-#[inline(always)]
-pub(super) fn prefetch(address: *const f32) {
-    // SAFETY: prefetching is a hint that never faults, whatever the address; SSE is part of x86-64.
-    unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
-}
 
 #[target_feature(enable = "avx2")]
 pub(super) fn at_most(values: &[f32; 64], limit: f32) -> u64 {

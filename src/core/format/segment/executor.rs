@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::vector::ivf::build::RangeExecutor;
+use crate::vector::executor::RangeExecutor;
 
 /// An executor of two closures, which may run them in parallel.
 pub trait PairExecutor: Sync {

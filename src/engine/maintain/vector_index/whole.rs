@@ -13,7 +13,7 @@ use crate::lsm::tree_build::BuildInput;
 use crate::lsm::vector_policy::initial_room;
 use crate::namespace::Namespace;
 use crate::segment::VectorIndexReader;
-use crate::vector::ivf::build::SerialExecutor;
+use crate::vector::executor::SerialExecutor;
 use crate::vector::leaves::{BuildOptions, Builder, LeafIndex, Progress};
 
 /// A build in progress.

@@ -11,7 +11,8 @@ use proptest::prelude::*;
 
 use super::clumps;
 use crate::PreparedQuery;
-use crate::ivf::build::{RangeExecutor, build, space};
+use crate::executor::RangeExecutor;
+use crate::ivf::build::{build, space};
 use crate::ivf::{
     Candidate, ClusterBytes, Clusters, DEFAULT_MISS_RATE, Index, RowSlot, Search, SearchTarget,
     Slots, deviations,

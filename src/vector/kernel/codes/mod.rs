@@ -116,7 +116,7 @@ impl Lookahead {
     fn prefetch<T>(self, part: &T) {
         let start = std::ptr::from_ref(part).wrapping_byte_add(self.0);
         for line in 0..size_of::<T>() / 64 {
-            super::x86_64::prefetch(start.wrapping_byte_add(64 * line).cast());
+            super::sse::prefetch(start.wrapping_byte_add(64 * line).cast());
         }
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::model::Model;
 use super::plan::Plan;
-use crate::ivf::build::RangeExecutor;
+use crate::executor::RangeExecutor;
 use crate::leaves::block::{block_bytes, empty_blocks, put_entry};
 use crate::leaves::directory::Directory;
 use crate::rabitq::{BLOCK_ROWS, ScanEncoder, scan_code_bytes};

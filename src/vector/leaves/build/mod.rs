@@ -22,7 +22,7 @@ use self::encode::LeafWriter;
 use self::model::{Model, Sample};
 use self::plan::{Plan, Planner};
 use super::directory::Directory;
-use crate::ivf::build::RangeExecutor;
+use crate::executor::RangeExecutor;
 
 pub use self::options::BuildOptions;
 pub use self::tree::{Assigner, Calibration, Entries, Parents, Round, Trainer, TreePlan};

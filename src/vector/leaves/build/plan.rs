@@ -10,7 +10,7 @@ use super::model::{Model, place};
 use super::pilots::PilotNeighbours;
 use super::spills::{self, LastBlock, Layout};
 use crate::clustering::cutoff::Cutoff;
-use crate::ivf::build::RangeExecutor;
+use crate::executor::RangeExecutor;
 use crate::kernel::distance_squared;
 use crate::leaves::directory::Directory;
 use crate::leaves::probes::Probes;

@@ -12,8 +12,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::{BuildOptions, Builder, Directory, Progress, Search};
+use crate::executor::RangeExecutor;
 use crate::ivf::DEFAULT_MISS_RATE;
-use crate::ivf::build::RangeExecutor;
 use crate::ivf::tests::texts;
 use crate::kernel::tests::Numbers;
 use crate::types::DistanceMetric;

@@ -1,6 +1,5 @@
 //! A group of a tree, and its page.
 
-use super::partition::GroupEntry;
 use crate::error::Result;
 use crate::leaves::block::block_bytes;
 use crate::leaves::bytes::{Reader, corrupted, put_words};
@@ -30,6 +29,19 @@ impl StoredLeaf {
     pub(super) fn blocks(self, dims: usize) -> u32 {
         (self.bytes / block_bytes(dims) as u64) as u32
     }
+}
+
+/// A group as the head describes it, beside the code of its mean.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct GroupEntry {
+    pub(super) bits: RowCodeBits,
+    /// The centroids that are no fillers.
+    pub(super) n_ranked: u32,
+    pub(super) n_blocks: u32,
+    /// The checksum of its page.
+    pub(super) checksum: u32,
+    /// The mean of its biases.
+    pub(super) bias: f32,
 }
 
 /// The size of a page.

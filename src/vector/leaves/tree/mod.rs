@@ -12,7 +12,8 @@ use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use self::partition::{GroupEntry, read_head};
+use self::group::GroupEntry;
+use self::partition::read_head;
 use super::block::block_bytes;
 use super::bytes::{Reader, corrupted, put_space, put_words};
 use super::ranking::Groups;

@@ -1,22 +1,9 @@
 //! The bytes of a partition's centroids: its *head*, which the root repeats, and then the page of each group.
 
-use super::group::{Group, page_bytes};
+use super::group::{Group, GroupEntry, page_bytes};
 use crate::error::Result;
 use crate::leaves::bytes::{Reader, corrupted, put_words};
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space};
-
-/// A group as the head describes it, beside the code of its mean.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct GroupEntry {
-    pub(super) bits: RowCodeBits,
-    /// The centroids that are no fillers.
-    pub(super) n_ranked: u32,
-    pub(super) n_blocks: u32,
-    /// The checksum of its page.
-    pub(super) checksum: u32,
-    /// The mean of its biases.
-    pub(super) bias: f32,
-}
 
 /// Encodes the centroids of a partition with at least one group.
 pub fn encode_partition(groups: &[Group], checksum: impl Fn(&[u8]) -> u32) -> Vec<u8> {
