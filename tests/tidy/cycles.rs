@@ -7,6 +7,8 @@ use super::tree::{self, Tree, is_shipped};
 
 /// Folders without cycles, at any depth.
 const ACYCLIC_FOLDERS: &[&str] = &[
+    "src/api/access/",
+    "src/api/files/",
     "src/api/import/",
     "src/api/service/",
     "src/api/wire/",
@@ -20,6 +22,9 @@ const ACYCLIC_FOLDERS: &[&str] = &[
     "src/engine/namespace/",
     "src/engine/read/",
     "src/engine/write/",
+    "src/server/http/",
+    "src/store/config/",
+    "src/store/store/",
     "src/types/types/",
     "src/vector/ivf/",
     "src/vector/kernel/",

@@ -2,11 +2,12 @@
 
 use serde_json::Value;
 
+use super::claim_lookup::{claim, invalid_claim, invalid_setting};
 use super::principal::{Grant, Principal, TOKEN_PREFIX};
 use super::token_policy::PolicyRules;
 use super::unauthenticated;
 use crate::config::JwtSettings;
-use crate::error::{Code, Error, ErrorKind, Result};
+use crate::error::Result;
 use crate::types::{NamespaceName, Timestamp};
 
 /// Characters of `sub` that name the principal in logs and commits.
@@ -194,13 +195,6 @@ impl ClaimRules {
     }
 }
 
-/// The claim of this name, or else at this dotted path.
-pub(super) fn claim<'a>(claims: &'a Value, path: &str) -> &'a Value {
-    claims
-        .get(path)
-        .unwrap_or_else(|| path.split('.').fold(claims, |object, key| &object[key]))
-}
-
 /// Replaces each `{claim}`; `None` if one has no value.
 fn expand(template: &str, mut lookup: impl FnMut(&str) -> Option<String>) -> Option<String> {
     let mut fragments = template.split('{');
@@ -210,18 +204,4 @@ fn expand(template: &str, mut lookup: impl FnMut(&str) -> Option<String>) -> Opt
         text = text + &lookup(path)? + suffix;
     }
     Some(text)
-}
-
-pub(super) fn invalid_claim(claim: &str, expected_form: &str) -> Error {
-    unauthenticated(format!(
-        "the token's `{claim:.100}` claim is missing or wrong: expected {expected_form}"
-    ))
-}
-
-pub(super) fn invalid_setting(key: &str, message: &str) -> Error {
-    Error::new(
-        ErrorKind::InvalidRequest,
-        Code::InvalidConfig,
-        format!("`{key}`: {message}"),
-    )
 }

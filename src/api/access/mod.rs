@@ -4,6 +4,7 @@
 //! `authenticator.rs` first, then `principal.rs` and `log.rs`.
 
 mod authenticator;
+mod claim_lookup;
 mod claims;
 mod directory;
 mod identity;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::claims::{claim, invalid_claim, invalid_setting};
+use super::claim_lookup::{claim, invalid_claim, invalid_setting};
 use super::principal::build_policy;
 use super::unauthenticated;
 use crate::config::JwtSettings;

@@ -10,8 +10,7 @@ use arrow_schema::{DataType, Field};
 
 use super::arrays::{Conversion, ListKind, UUID_BYTES, Unreadable, ValueReader, attribute_type};
 use super::pandas::period_starts;
-use super::plan::VECTOR_ATTRIBUTE;
-use super::{Names, Piece, excerpt};
+use super::{Names, Piece, VECTOR_ATTRIBUTE, excerpt};
 use crate::error::{Error, Result};
 use crate::format::segment::restore_unsigned;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};

@@ -35,6 +35,9 @@ use crate::types::document::Document;
 use crate::types::nesting::is_below;
 use crate::types::{RowSet, limits};
 
+/// The attribute that is implicitly a vector.
+const VECTOR_ATTRIBUTE: &str = "vector";
+
 /// Input bytes per piece, the unit of writing.
 pub const PIECE_BYTES: usize = 8 << 20;
 /// Rows per piece of tiny documents.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::VECTOR_ATTRIBUTE;
 use super::declared::number_to_date;
 use super::{excerpt, table};
 use crate::rows::raw;
@@ -24,8 +25,6 @@ const SEARCHED_WORD_BYTES_MAX: usize = 64;
 pub(super) const ROUNDED_COMPONENT_MAX: f64 = 10.0;
 /// Range in which a number is a plausible date: 1990 to 2050. Narrow, since most numbers are not dates.
 const LIKELY_DATES: Range<Timestamp> = Timestamp(631_152_000_000)..Timestamp(2_524_608_000_000);
-/// The attribute that is implicitly a vector.
-pub(super) const VECTOR_ATTRIBUTE: &str = "vector";
 
 /// Statistics on the values of an attribute.
 #[derive(Debug, Default)]

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::plan::{Plan, VECTOR_ATTRIBUTE, plan};
+use super::VECTOR_ATTRIBUTE;
+use super::plan::{Plan, plan};
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use crate::types::{AttributeType, NamespaceSchema, ScalarType, limits};
 

@@ -14,9 +14,9 @@ use elacsym_api::{Operator, Owner, Payload};
 use serde_json::{Value, json};
 
 use super::AppState;
-use super::authorize::HEADER_BYTES_MAX;
 use super::error::Reply;
 use super::extract::Namespace;
+use super::headers::HEADER_BYTES_MAX;
 use super::paths::VS_TENANTS;
 use super::unserved::check_enabled;
 use crate::types::limits;

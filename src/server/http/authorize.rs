@@ -11,16 +11,14 @@ use futures::StreamExt;
 
 use super::error::Problem;
 use super::extract::LogLabel;
+use super::headers::{bearer, check_headers};
 use super::permission::Permission;
 use super::routes::routes_of;
 use super::{AppState, browser};
-use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
 use crate::tenancy::RateStatus;
 use crate::types::NamespaceName;
-
-/// Largest total of header names and values, bytes. Leaves room for a token with many scopes.
-pub(super) const HEADER_BYTES_MAX: usize = 64 << 10;
 
 /// Limits on discarding the body of a refused request: the time, and the size if the request has no valid key.
 const DISCARD_MS: u64 = 5_000;
@@ -139,32 +137,6 @@ async fn path_namespace(parts: &mut Parts) -> Result<NamespaceName> {
         name.ok_or_else(|| Error::internal("the route names no namespace"))?
             .1,
     )
-}
-
-pub(crate) fn check_headers(headers: &HeaderMap) -> Result<()> {
-    let bytes: usize = headers
-        .iter()
-        .map(|(name, value)| name.as_str().len() + value.len())
-        .sum();
-    if bytes <= HEADER_BYTES_MAX {
-        return Ok(());
-    }
-    let message = format!(
-        "the headers are too large: expected at most {HEADER_BYTES_MAX} bytes, found {bytes}"
-    );
-    Err(
-        Error::new(ErrorKind::TooLarge, Code::HeadersTooLarge, message)
-            .with_fact(Fact::Limit(HEADER_BYTES_MAX as u64)),
-    )
-}
-
-/// The token of `Authorization: Bearer <token>`, or else of a WebSocket's subprotocol.
-pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let Some(value) = headers.get(header::AUTHORIZATION) else {
-        return browser::subprotocol_bearer(headers);
-    };
-    let (scheme, token) = value.to_str().ok()?.trim().split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 fn describe_rate(headers: &mut HeaderMap, rate: &RateStatus) {

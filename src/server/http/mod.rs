@@ -16,6 +16,7 @@ mod embeddings;
 mod error;
 mod extract;
 mod feed;
+mod headers;
 mod history;
 mod iceberg;
 mod keys;
@@ -36,6 +37,7 @@ mod serve;
 mod state;
 mod stream;
 mod supervise;
+mod table;
 mod tls;
 mod unserved;
 mod vecstore;
@@ -52,8 +54,9 @@ use self::state::AppState;
 
 pub use axum::Router;
 pub use elacsym_api::ServiceParts as App;
-pub use routes::{Route, routes};
+pub use routes::routes;
 pub use serve::{Listener, serve};
+pub use table::Route;
 pub use tls::Tls;
 
 // The parts that gRPC and the command line share.
@@ -62,10 +65,10 @@ pub use error::status_code;
 // gRPC shares these steps of a request.
 #[cfg(feature = "grpc")]
 pub(crate) use self::{
-    authorize::{bearer, check_headers},
     body::byte_stream,
     error::Problem,
     extract::{LogLabel, StartTime, idempotency_text},
+    headers::{bearer, check_headers},
     observe::{NO_ROUTE, Observation, RouteKind, report_stream_error},
     permission::Permission,
 };

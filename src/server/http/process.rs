@@ -9,8 +9,8 @@ use elacsym_api::wire::status::Status;
 use serde::Serialize;
 
 use super::AppState;
-use super::authorize::bearer;
 use super::error::{Problem, Reply};
+use super::headers::bearer;
 use super::unserved::check_enabled;
 use crate::engine::describe::ModelState;
 use crate::error::Error;

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::Router;
-use axum::handler::Handler;
 use axum::http::Method;
-use axum::routing::{MethodFilter, any, on};
+use axum::routing::any;
 use elacsym_api::Action::{Inspect, Maintain, Manage, Read, Write};
 #[cfg(test)]
 use elacsym_api::wire::{
@@ -56,24 +55,12 @@ use super::openapi::{
     parameters::{at_least, flag, metric, one_of, range, text},
 };
 use super::paths::*;
-use super::permission::Permission::{self, InBody, InPath, Key, Operator, Owner, Public};
+use super::permission::Permission::{InBody, InPath, Key, Operator, Owner, Public};
+use super::table::{Route, Table};
 use super::{
     AppState, admin, bulk, console, data_plane, documents, embeddings, history, iceberg, keys,
     maintenance, mcp, openapi, operations, process, stream, unserved, vecstore,
 };
-
-/// A method on a path, and the permission that it needs.
-#[derive(Debug, Clone)]
-pub struct Route {
-    /// The method. `GET` includes `HEAD`.
-    pub method: Method,
-    /// The path pattern.
-    pub path: &'static str,
-    pub(super) permission: Permission,
-    /// The entry in the OpenAPI document, which the routes of the console lack.
-    #[cfg(test)]
-    pub(super) description: Option<Description>,
-}
 
 /// All routes that have a handler, sorted by path.
 pub fn routes() -> &'static [Route] {
@@ -107,39 +94,6 @@ pub(super) fn router() -> Router<AppState> {
     router
         .fallback(unserved::no_such_route)
         .method_not_allowed_fallback(unserved::wrong_method)
-}
-
-/// A router under construction, and the list of its routes.
-#[derive(Default)]
-pub(super) struct Table {
-    router: Router<AppState>,
-    routes: Vec<Route>,
-}
-
-impl Table {
-    pub(super) fn add<T: 'static>(
-        &mut self,
-        method: Method,
-        path: &'static str,
-        permission: Permission,
-        handler: impl Handler<T, AppState>,
-    ) {
-        let filter = MethodFilter::try_from(method.clone()).expect("a standard method");
-        self.router = std::mem::take(&mut self.router).route(path, on(filter, handler));
-        self.routes.push(Route {
-            method,
-            path,
-            permission,
-            #[cfg(test)]
-            description: None,
-        });
-    }
-
-    #[cfg(test)]
-    fn describe_last(&mut self, description: Description) {
-        let route = self.routes.last_mut().expect("a route was just added");
-        route.description = Some(description);
-    }
 }
 
 /// Adds rows of the form `METHOD PATH, permission, handler, "operation id", "summary" { schemas }`.

@@ -19,9 +19,9 @@ use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt;
 
 use super::Tls;
-use super::authorize::HEADER_BYTES_MAX;
 use super::connection::{Socket, Transport};
 use super::error::Problem;
+use super::headers::HEADER_BYTES_MAX;
 use super::region::without_region;
 use crate::config::ServerSettings;
 use crate::error::{Code, Error, ErrorKind};

@@ -2,8 +2,7 @@
 
 use serde::Serialize;
 
-use super::source::RawValue;
-use super::values::Value;
+use super::values::{RawValue, Value};
 use crate::types::role::ServerRole;
 
 /// `[fleet]`: the servers of one bucket.

@@ -1,9 +1,8 @@
 //! The key table that the file, the environment and flags are checked against.
 
 use super::Settings;
-use super::source::RawValue;
 use super::units::Unit;
-use super::values::Value;
+use super::values::{RawValue, Value};
 
 /// A configuration key.
 pub(super) struct Key {

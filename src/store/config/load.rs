@@ -5,7 +5,8 @@ use std::io::Read;
 use std::mem::discriminant;
 use std::path::Path;
 
-use super::source::{Assignment, Origin, RawValue};
+use super::source::{Assignment, Origin};
+use super::values::RawValue;
 use super::{LogSettings, ModelSettings, Settings, keys, models, source, validate};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 

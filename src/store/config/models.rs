@@ -10,9 +10,8 @@ use url::{Host, Url};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::keys::{TypeMismatch, assign};
-use super::source::RawValue;
 use super::units::Unit;
-use super::values::{Secret, Value};
+use super::values::{RawValue, Secret, Value};
 use crate::types::embedding::ModelIdentity;
 use crate::types::limits;
 

@@ -4,8 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::Serialize;
 
-use super::source::RawValue;
-use super::values::{ConsoleMode, Value};
+use super::values::{ConsoleMode, RawValue, Value};
 use crate::types::limits;
 
 const DEFAULT_GRPC_PORT: u16 = 50_051;

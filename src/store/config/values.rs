@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 
 use serde::{Serialize, Serializer};
 
-use super::source::RawValue;
 use crate::types::quota::Tier;
 
 /// The availability of the web console.
@@ -144,6 +143,61 @@ fn decode_hex(digits: &str) -> Option<[u8; 32]> {
         *byte = u8::try_from(nibble(*high)? << 4 | nibble(*low)?).ok()?;
     }
     Some(bytes)
+}
+
+/// A raw value from a source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum RawValue {
+    /// Text from the environment or a flag; the key determines its type.
+    Untyped(String),
+    /// A TOML string.
+    Text(String),
+    /// A TOML integer.
+    Integer {
+        /// Digits with an optional sign.
+        digits: String,
+        /// The base of `digits`.
+        radix: u32,
+    },
+    /// A TOML float, as written.
+    Float(String),
+    /// A TOML boolean.
+    Boolean(bool),
+    /// A TOML array of strings.
+    List(Vec<String>),
+    /// The name of an unsupported type.
+    Other(&'static str),
+}
+
+impl RawValue {
+    /// Returns the value if it is text.
+    pub(super) fn text(&self) -> Option<&str> {
+        match self {
+            Self::Untyped(text) | Self::Text(text) => Some(text),
+            Self::Integer { .. }
+            | Self::Float(_)
+            | Self::Boolean(_)
+            | Self::List(_)
+            | Self::Other(_) => None,
+        }
+    }
+
+    /// Describes the value for an error message: its first 80 characters if `is_printable`, otherwise only its type.
+    pub(super) fn describe(&self, is_printable: bool) -> String {
+        let (kind, value) = match self {
+            Self::Untyped(text) | Self::Text(text) => ("text", text.clone()),
+            Self::Integer { digits, .. } => ("number", digits.clone()),
+            Self::Float(_) => return "a number with a fraction".to_owned(),
+            Self::Boolean(value) => ("boolean", value.to_string()),
+            Self::List(items) => return format!("a list of {}", items.len()),
+            Self::Other(kind) => return format!("a {kind}"),
+        };
+        if is_printable {
+            format!("{kind} `{}`", value.chars().take(80).collect::<String>())
+        } else {
+            format!("a {kind} of {} characters", value.chars().count())
+        }
+    }
 }
 
 /// The type of a setting.

@@ -122,3 +122,7 @@ pub(super) fn root_cause<'a>(
 ) -> &'a (dyn std::error::Error + 'static) {
     error.source().map_or(error, root_cause)
 }
+
+pub(super) fn bad_url(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::InvalidRequest, Code::InvalidStoreUrl, message)
+}

@@ -18,8 +18,6 @@ use object_store::{
     PutPayload,
 };
 
-#[cfg(feature = "cloud")]
-use super::cloud::clients::Clients;
 use super::error::root_cause;
 use super::exchange::Exchange;
 use super::{
@@ -29,6 +27,17 @@ use crate::types::Timestamp;
 
 /// Maximum pages per listing, in case a store returns continuation tokens forever.
 const LIST_PAGES_MAX: usize = 100_000;
+
+/// The clients of one store.
+#[cfg(feature = "cloud")]
+pub(crate) struct Clients {
+    /// Never retries.
+    pub(crate) single_try_client: Arc<dyn ObjectStore>,
+    /// Retries idempotent requests.
+    pub(crate) retrying_client: Arc<dyn ObjectStore>,
+    /// Lists by plain string prefix.
+    pub(crate) paginated_client: Arc<dyn PaginatedListStore>,
+}
 
 /// A bucket behind `object_store`.
 pub struct ObjectBucket {

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 #[cfg(feature = "cloud")]
 use super::cloud;
+use super::error::bad_url;
 use super::local::{LocalBucket, SweepStats};
 use super::object::ObjectBucket;
 pub use super::options::StoreOptions;
 use super::{Bucket, Provider};
 use crate::boxed;
-use crate::error::{Code, Error, ErrorKind, Result};
+use crate::error::Result;
 
 /// Opens the bucket at `file:///abs/dir`, a plain path, `memory://`, `s3://bucket/prefix`, `gs://bucket/prefix` or
 /// `az://container/prefix`. Creates a missing local directory. Fetches credentials but does not contact the store.
@@ -97,10 +98,6 @@ fn file_path(after_scheme: &str) -> Result<String> {
                 "invalid store url `file://{after_scheme}`: not a path"
             ))
         })
-}
-
-pub(super) fn bad_url(message: impl Into<String>) -> Error {
-    Error::new(ErrorKind::InvalidRequest, Code::InvalidStoreUrl, message)
 }
 
 #[cfg(not(feature = "cloud"))]

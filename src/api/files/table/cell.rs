@@ -255,3 +255,13 @@ pub(super) fn text(cell: &str) -> &str {
 pub(super) fn begins_like_formula(text: &str) -> bool {
     text.starts_with(['=', '+', '-', '@', '\t', '\r', '\''])
 }
+
+pub(super) fn is_number_or_date(cell: &str) -> bool {
+    let text = cell.trim();
+    Style::ALL
+        .into_iter()
+        .any(|style| number(text, style).is_some())
+        || DateOrder::ALL
+            .into_iter()
+            .any(|order| date(text, order).is_some())
+}

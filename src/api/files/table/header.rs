@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::cell::{self, DateOrder, Style};
+use super::cell::{self, is_number_or_date};
 use super::options::TableOptions;
 use super::row_names;
-use super::rows::Row;
+use super::rows::{Row, SAMPLE_ROWS, usual_width};
 use super::single_column::may_be_title;
-use super::sniff::{SAMPLE_ROWS, usual_width};
 use crate::error::{Error, Result};
 use crate::files::{check_columns, excerpt};
 use crate::types::limits;
@@ -171,16 +170,6 @@ fn find(rows: &[Row], options: &TableOptions) -> Option<usize> {
             && (names_id(row) || is_above_data || is_above_row_names)
     });
     Some(partial_header.unwrap_or(first_full_row))
-}
-
-pub(super) fn is_number_or_date(cell: &str) -> bool {
-    let text = cell.trim();
-    Style::ALL
-        .into_iter()
-        .any(|style| cell::number(text, style).is_some())
-        || DateOrder::ALL
-            .into_iter()
-            .any(|order| cell::date(text, order).is_some())
 }
 
 /// Whether a header has a number or a date, or a value that also occurs below it.

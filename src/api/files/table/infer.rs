@@ -6,7 +6,7 @@ use super::evidence::Evidence;
 use super::header::Heading;
 use super::options::TableOptions;
 use crate::error::{Error, Result};
-use crate::files::plan::VECTOR_ATTRIBUTE;
+use crate::files::VECTOR_ATTRIBUTE;
 use crate::rows::raw;
 use crate::types::{AttributeType, ScalarType};
 

@@ -4,9 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use super::header::is_number_or_date;
-use super::rows::Row;
-use super::sniff::SAMPLE_ROWS;
+use super::cell::is_number_or_date;
+use super::rows::{Row, SAMPLE_ROWS};
 use crate::error::{Error, Result};
 
 /// Whether the first column is the one without a name. `id_name` is that of the column of ids.

@@ -1,8 +1,13 @@
 //! Splits the text of a table into rows and cells.
 
+use std::collections::BTreeMap;
+
 use csv::{ByteRecord, ReaderBuilder};
 
 use super::quotes::{QuoteFault, QuoteStyle};
+
+/// Rows sampled to detect the separator and the header.
+pub(super) const SAMPLE_ROWS: usize = 50;
 
 /// The signs that delimit the cells of a table.
 #[derive(Debug, Clone, Copy)]
@@ -78,4 +83,14 @@ pub(super) fn parse_rows(text: &[u8], dialect: Dialect, lines_before: u64) -> Ve
 
 pub(super) fn count_lines(text: &[u8]) -> u64 {
     text.iter().filter(|byte| **byte == b'\n').count() as u64
+}
+
+/// The most common row width and its frequency.
+pub(super) fn usual_width(rows: &[Row]) -> (usize, usize) {
+    let mut widths: BTreeMap<usize, usize> = BTreeMap::new();
+    for row in rows {
+        *widths.entry(row.record.len()).or_default() += 1;
+    }
+    let commonest_width = widths.into_iter().max_by_key(|(width, n)| (*n, *width));
+    commonest_width.unwrap_or((0, 0))
 }

@@ -1,10 +1,8 @@
 //! Tells a single column whose values contain commas from a table below a title.
 
-use super::cell::{self, Style};
-use super::header::is_number_or_date;
+use super::cell::{self, Style, is_number_or_date};
 use super::row_names::counts_from;
-use super::rows::Row;
-use super::sniff::usual_width;
+use super::rows::{Row, usual_width};
 
 /// The separator of a single column. Text does not contain it.
 pub(super) const NO_SEPARATOR: u8 = 0;

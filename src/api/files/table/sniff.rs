@@ -1,17 +1,13 @@
 //! Detects the separator.
 
-use std::collections::BTreeMap;
-
 use super::options::TableOptions;
 use super::quotes::QuoteStyle;
-use super::rows::{Dialect, Row, parse_rows};
+use super::rows::{Dialect, SAMPLE_ROWS, parse_rows, usual_width};
 use super::single_column::{NO_SEPARATOR, is_single_column};
 
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// Bytes sampled to detect the separator.
 const SAMPLE_BYTES: usize = 64 << 10;
-/// Rows sampled to detect the separator and the header.
-pub(super) const SAMPLE_ROWS: usize = 50;
 
 /// Picks the separator that splits the most rows into the same number of cells.
 pub(super) fn separator(text: &[u8], options: &TableOptions) -> u8 {
@@ -70,14 +66,4 @@ fn declared_separator(text: &[u8]) -> Option<u8> {
         }
         _ => None,
     }
-}
-
-/// The most common row width and its frequency.
-pub(super) fn usual_width(rows: &[Row]) -> (usize, usize) {
-    let mut widths: BTreeMap<usize, usize> = BTreeMap::new();
-    for row in rows {
-        *widths.entry(row.record.len()).or_default() += 1;
-    }
-    let commonest_width = widths.into_iter().max_by_key(|(width, n)| (*n, *width));
-    commonest_width.unwrap_or((0, 0))
 }

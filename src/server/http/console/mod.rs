@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::error::Problem;
 use super::paths::{HEALTH, METRICS, NAMESPACES, OPENAPI};
 use super::permission::Permission::Public;
-use super::routes::Table;
+use super::table::Table;
 use super::{AppState, unserved};
 use crate::config::ConsoleMode;
 use crate::error::{Code, Error, ErrorKind};

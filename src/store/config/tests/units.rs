@@ -1,9 +1,9 @@
 use std::ffi::OsString;
 
 use super::super::keys::{self, KEYS};
-use super::super::source::RawValue;
 use super::super::{Settings, from_options, resolve};
 use super::{assert_refused, from_environment, from_file, from_flag};
+use crate::config::values::RawValue;
 
 #[test]
 fn every_duration_and_size_setting_accepts_a_number_or_a_value_with_a_unit() {

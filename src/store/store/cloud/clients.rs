@@ -11,13 +11,13 @@ use object_store::client::{
     ReqwestConnector,
 };
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::list::PaginatedListStore;
-use object_store::{BackoffConfig, ClientOptions, CredentialProvider, ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ClientOptions, CredentialProvider, RetryConfig};
 
 use super::config::ClientConfig;
 use super::transport::StoreConnector;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::store::error::root_cause;
+use crate::store::object::Clients;
 use crate::store::{Provider, StoreOptions};
 
 /// Retries per credential request. A commit is never retried, so one failed refresh must not fail it.
@@ -29,16 +29,6 @@ const METADATA_HEADERS: [&str; 3] = [
     "metadata-flavor",
     "metadata",
 ];
-
-/// The clients of one store.
-pub(crate) struct Clients {
-    /// Never retries.
-    pub(crate) single_try_client: Arc<dyn ObjectStore>,
-    /// Retries idempotent requests.
-    pub(crate) retrying_client: Arc<dyn ObjectStore>,
-    /// Lists by plain string prefix.
-    pub(crate) paginated_client: Arc<dyn PaginatedListStore>,
-}
 
 impl Clients {
     /// Builds the clients and fetches their credentials. Errors: `invalid_store_url`, `no_credentials`.

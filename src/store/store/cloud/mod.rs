@@ -6,10 +6,9 @@ pub(super) mod transport;
 
 use std::sync::Arc;
 
-use self::clients::Clients;
 use self::config::ClientConfig;
-use super::object::ObjectBucket;
-use super::open::bad_url;
+use super::error::bad_url;
+use super::object::{Clients, ObjectBucket};
 use super::{Bucket, Provider, StoreOptions, key};
 use crate::error::Result;
 
