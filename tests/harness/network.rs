@@ -52,7 +52,7 @@ impl Network {
         let record = ServerRecord {
             id,
             host: node.label.clone(),
-            port: 1,
+            port: std::num::NonZeroU16::new(1),
             role,
             public_key: String::new(),
         };

@@ -125,7 +125,7 @@ mod tests {
         let record = ServerRecord {
             id: sender.id,
             host: "a".into(),
-            port: 1,
+            port: std::num::NonZeroU16::new(1),
             role: ServerRole::All,
             public_key: sender.public_key(),
         };

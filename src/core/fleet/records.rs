@@ -1,5 +1,7 @@
 //! The advisory objects through which servers find each other. Format: `docs/format/fleet.md`.
 
+use std::num::NonZeroU16;
+
 use serde::{Deserialize, Serialize};
 
 use crate::lsm::entry::Id16;
@@ -27,12 +29,39 @@ pub struct ServerRecord {
     pub id: ServerId,
     /// The name or IP address at which other servers reach it.
     pub host: String,
-    /// The HTTP port; 0 if it has none.
-    pub port: u16,
+    /// The HTTP port, if it has one.
+    #[serde(with = "zero_for_none")]
+    pub port: Option<NonZeroU16>,
     /// The role.
     pub role: ServerRole,
     /// The Ed25519 key that verifies its calls, in base64.
     pub public_key: String,
+}
+
+impl ServerRecord {
+    /// The port as it is stored and shown: 0 if there is none.
+    pub fn port_number(&self) -> u16 {
+        self.port.map_or(0, NonZeroU16::get)
+    }
+}
+
+mod zero_for_none {
+    use std::num::NonZeroU16;
+
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(
+        port: &Option<NonZeroU16>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u16(port.map_or(0, NonZeroU16::get))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<NonZeroU16>, D::Error> {
+        u16::deserialize(deserializer).map(NonZeroU16::new)
+    }
 }
 
 /// The key of a server's heartbeat.
@@ -124,4 +153,28 @@ pub fn operation_key(token: Id16, has_ended: bool) -> String {
         token.0,
         if has_ended { "end" } else { "start" }
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn absent_port_is_stored_as_zero() {
+        for number in [0, 8_080] {
+            let record = ServerRecord {
+                id: Id16(1),
+                host: "a".to_owned(),
+                port: NonZeroU16::new(number),
+                role: ServerRole::default(),
+                public_key: String::new(),
+            };
+            let json = serde_json::to_value(&record).expect("JSON");
+            assert_eq!(json["port"], number);
+            assert_eq!(
+                serde_json::from_value::<ServerRecord>(json).expect("a record"),
+                record
+            );
+        }
+    }
 }

@@ -71,7 +71,7 @@ impl FleetMember {
         let record = ServerRecord {
             id: Id16(shared.entropy.next_u128()),
             host: String::new(),
-            port: 0,
+            port: None,
             role: ServerRole::default(),
             public_key: String::new(),
         };

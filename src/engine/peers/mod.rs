@@ -69,7 +69,7 @@ pub(crate) struct Fleet {
 }
 
 fn address_key(record: &ServerRecord) -> u64 {
-    name_key(&format!("{}:{}", record.host, record.port))
+    name_key(&format!("{}:{}", record.host, record.port_number()))
 }
 
 impl Fleet {

@@ -153,7 +153,8 @@ impl Peer {
         let response = response.and_then(|bytes| PeerResponse::decode(&bytes));
         if let Err(error) = &response {
             self.request_ping();
-            let ServerRecord { host, port, .. } = &self.record;
+            let host = &self.record.host;
+            let port = self.record.port_number();
             tracing::debug!(
                 host,
                 port,
@@ -178,7 +179,7 @@ impl Fleet {
         // The same address is a former life of this server, or the loopback of another machine.
         for peer in peers
             .iter()
-            .filter(|peer| peer.key != self.key && peer.record.port != 0)
+            .filter(|peer| peer.key != self.key && peer.record.port.is_some())
         {
             if has_quotas || peer.is_ping_due(now_ms) {
                 let paused_until_ms = now_ms + QUIET_PAUSE_MS;
@@ -202,7 +203,8 @@ impl Fleet {
             }
             _ => false,
         };
-        let ServerRecord { host, port, .. } = &peer.record;
+        let host = &peer.record.host;
+        let port = peer.record.port_number();
         match (
             peer.is_reachable.swap(is_reachable, Ordering::SeqCst),
             is_reachable,

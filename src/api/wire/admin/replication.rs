@@ -83,7 +83,7 @@ impl ReplicaInfo {
         Self {
             id: format!("{:032x}", record.id.0),
             host: record.host.clone(),
-            port: record.port,
+            port: record.port_number(),
             role: record.role.name(),
             status: status.name(),
             lag_ms: report.stats.lag_ms,

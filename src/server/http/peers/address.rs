@@ -1,6 +1,7 @@
 //! The address at which the other servers reach this one.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::num::NonZeroU16;
 
 use elacsym_api::access::Identity;
 
@@ -23,11 +24,7 @@ pub(crate) fn own_record(
     Ok(ServerRecord {
         id: identity.id,
         host,
-        port: if settings.advertise_port > 0 {
-            settings.advertise_port
-        } else {
-            socket.port()
-        },
+        port: NonZeroU16::new(settings.advertise_port).or(NonZeroU16::new(socket.port())),
         role: settings.role,
         public_key: identity.public_key(),
     })

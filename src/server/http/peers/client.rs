@@ -105,7 +105,7 @@ impl PeerClient {
     }
 
     async fn open_stream(&self, server: &ServerRecord) -> Result<Box<dyn Stream>, Failure> {
-        let socket = TcpStream::connect((server.host.as_str(), server.port)).await?;
+        let socket = TcpStream::connect((server.host.as_str(), server.port_number())).await?;
         socket.set_nodelay(true)?;
         Ok(match &self.tls {
             Some(tls) => Box::new(
