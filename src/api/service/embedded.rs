@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::node::{Service, ServiceParts};
-use crate::config::{self, AuthSettings, JwtSettings, Settings};
+use crate::config::{AuthSettings, JwtSettings, Settings};
 use crate::db::{Node, Parts};
 use crate::engine::ModelLoading;
 use crate::error::Result;
@@ -67,5 +67,4 @@ fn adapt_settings(settings: &mut Settings) {
     // Direct access to the bucket needs no API key, and is not metered.
     (settings.auth, settings.jwt, settings.usage.flush_secs) =
         (AuthSettings::default(), JwtSettings::default(), 0);
-    config::load::add_default_model(settings);
 }

@@ -1,6 +1,5 @@
-//! Tests of the background loop on in-memory stores in virtual time, and of its decisions in isolation.
+//! Tests of the finder's decisions in isolation.
 
-mod engines;
 mod own_hints;
 mod schedule;
 

@@ -22,6 +22,7 @@ use crate::types::filter::{CompareOp, Filter};
 use crate::types::write::WriteBatch;
 use crate::types::{DistanceMetric, DocId, NamespaceName, Timestamp, Value};
 
+mod background;
 mod bulk;
 mod clusters;
 mod compact;

@@ -51,7 +51,8 @@ impl Database {
         let pairs = options
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        let settings = config::from_options(pairs).map_err(|error| exception(py, &error))?;
+        let mut settings = config::from_options(pairs).map_err(|error| exception(py, &error))?;
+        config::add_default_model(&mut settings);
         if options.iter().any(|(name, _)| name == "log.level") {
             // The log belongs to the process, so the first database that asks for one decides.
             let _ = log::init(&settings.log);

@@ -25,7 +25,7 @@ use serde::Serialize;
 pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSettings};
 pub use environment::Environment;
 pub use fleet::FleetSettings;
-pub use load::{from_options, load, resolve};
+pub use load::{add_default_model, from_options, load, resolve};
 pub use models::{ModelApi, ModelSettings, PoolingMode};
 pub use sections::{
     AUTO, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings, CompactionSettings,

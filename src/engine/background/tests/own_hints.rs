@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 
 use super::{hint, id, name, tail};
 use crate::background::own_hints::{HintDraft, OwnHints};
-use crate::engine::DirtyNote;
 use crate::format::dirty::DirtyHint;
+use crate::namespace::DirtyNote;
 use crate::types::{WalSeq, limits};
 
 fn note(since_ms: i64, flushed: u64) -> DirtyNote {

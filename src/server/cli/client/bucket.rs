@@ -28,7 +28,7 @@ use serde_json::Value;
 use super::call::{Call, ImportCall, NamespaceCall, OperatorCall};
 use super::refusal::refusal;
 use super::retry::while_rate_limited;
-use crate::config::Settings;
+use crate::config::{self, Settings};
 use crate::engine::Operation;
 use crate::error::{Error, Result};
 use crate::http::status_code;
@@ -41,7 +41,8 @@ pub(in crate::cli) struct BucketClient(EmbeddedService);
 
 impl BucketClient {
     /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable.
-    pub(super) async fn open(settings: Settings) -> Result<Self> {
+    pub(super) async fn open(mut settings: Settings) -> Result<Self> {
+        config::add_default_model(&mut settings);
         EmbeddedService::open_briefly(settings).await.map(Self)
     }
 

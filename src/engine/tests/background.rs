@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{hint, name};
+use super::name;
 use crate::background::{Background, BackgroundOptions};
-use crate::engine::ModelLoading;
-use crate::engine::{Engine, EngineOptions, World};
+use crate::engine::{Engine, EngineOptions, ModelLoading, World};
+use crate::format::dirty::{DirtyHint, DirtyNamespace};
 use crate::format::path::{self, DirtyKey};
 use crate::format::{dirty, frame};
 use crate::query::request::{Consistency, Include, Paging, Query, RankBy};
@@ -22,7 +22,7 @@ use crate::store::{Bucket, GetOutcome, Layer, ListEntry, StoreError};
 use crate::telemetry::Metrics;
 use crate::types::document::{Document, RawValue};
 use crate::types::write::WriteBatch;
-use crate::types::{Clock, NamespaceName, Timestamp};
+use crate::types::{Clock, NamespaceId, NamespaceName, Timestamp};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -385,7 +385,12 @@ async fn reading_node_flushes_an_overdue_tail_without_a_dirty_hint() {
 #[tokio::test(start_paused = true)]
 async fn corrupt_hints_are_reported_and_deleted_and_unknown_ones_are_kept() {
     let store = Store::new();
-    let good = dirty::encode(&hint([7]));
+    let namespaces = vec![DirtyNamespace {
+        namespace: NamespaceId(uuid::Uuid::from_u128(7)),
+        name: name(),
+        waited_ms: 0,
+    }];
+    let good = dirty::encode(&DirtyHint { namespaces });
     let mut damaged = good.clone();
     *damaged.last_mut().expect("bytes") ^= 1;
     let mut newer = good.clone();
