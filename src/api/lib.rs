@@ -19,6 +19,17 @@
 //! }
 //! ```
 //!
+//! A [`Tenant`] also takes the library's requests:
+//!
+//! ```
+//! async fn search(tenant: &elacsym_api::Tenant) -> elacsym_engine::Result<()> {
+//!     let mut request = elacsym_engine::search("sea").into_request()?;
+//!     tenant.estimate(&request).await?;
+//!     tenant.query(&mut request).await?;
+//!     tenant.explain(request).await.map(drop)
+//! }
+//! ```
+//!
 //! The engine is private to the [`Service`], so no adapter can skip a rule:
 //!
 //! ```compile_fail,E0624

@@ -45,7 +45,12 @@ struct Follower {
 impl Tenant {
     /// Follows the changes to the results of a request. `resume_at` replaces its `since`. Needs [`Action::Read`] for as long as
     /// the feed is open. Errors: those of the first page.
-    pub fn follow(&self, mut request: QueryRequest, resume_at: Option<AsOf>) -> Call<'_, Feed> {
+    pub fn follow(
+        &self,
+        request: impl Into<QueryRequest>,
+        resume_at: Option<AsOf>,
+    ) -> Call<'_, Feed> {
+        let mut request = request.into();
         self.perform(Action::Read, async move {
             let mut follower = Follower {
                 _permit: self.begin_query(&mut request).await?,

@@ -21,8 +21,21 @@ use crate::wire::query::export::{self, Export};
 const EXPORT_QUERY_BYTES_MAX: u64 = 1 << 20;
 
 impl Tenant {
-    /// Runs a request. Needs [`Action::Read`].
-    pub fn query<'a>(&'a self, request: &'a mut QueryRequest) -> Call<'a, QueryResponse> {
+    /// Runs a request, as the library builds it or as a protocol parses it. Needs [`Action::Read`].
+    pub fn query<'a>(
+        &'a self,
+        request: &'a mut (impl Clone + Into<QueryRequest>),
+    ) -> Call<'a, QueryResponse> {
+        let mut request = request.clone().into();
+        self.perform(Action::Read, async move {
+            self.query_in_place(&mut request).await
+        })
+    }
+
+    pub(super) fn query_in_place<'a>(
+        &'a self,
+        request: &'a mut QueryRequest,
+    ) -> Call<'a, QueryResponse> {
         self.perform(Action::Read, async move {
             let _permit = self.begin_query(request).await?;
             self.run(request).await
@@ -33,7 +46,7 @@ impl Tenant {
     /// [`Action::Inspect`].
     pub fn run_query<'a>(&'a self, body: &'a mut QueryBody) -> Call<'a, QueryResponse> {
         if !body.disable_cache && body.rerank.is_none() {
-            return self.query(&mut body.request);
+            return self.query_in_place(&mut body.request);
         }
         self.perform(Action::Read, async move {
             let (request, rerank) = (&mut body.request, body.rerank.as_ref());
@@ -53,7 +66,9 @@ impl Tenant {
     /// Returns a document, and the objects among its attributes. Needs [`Action::Read`]. Errors: `NotFound`.
     pub fn document(&self, id: RawValue) -> Call<'_, (Row, Containers)> {
         self.perform(Action::Read, async move {
-            let mut response = self.query(&mut Query::document(id.clone()).into()).await?;
+            let mut response = self
+                .query_in_place(&mut Query::document(id.clone()).into())
+                .await?;
             let row = response
                 .found
                 .pop()
@@ -66,10 +81,11 @@ impl Tenant {
     }
 
     /// Describes the plan of a request. Needs [`Action::Read`].
-    pub fn explain(&self, mut request: QueryRequest) -> Call<'_, String> {
+    pub fn explain(&self, request: impl Into<QueryRequest>) -> Call<'_, String> {
+        let mut request = request.into();
         self.perform(Action::Read, async move {
             request.explain = true;
-            match self.query(&mut request).await?.found.pop() {
+            match self.query_in_place(&mut request).await?.found.pop() {
                 Some(SubqueryResult::Plan(plan)) => Ok(plan),
                 _ => Err(Error::internal("an explain query returned no plan")),
             }
@@ -77,11 +93,11 @@ impl Tenant {
     }
 
     /// Predicts the cost of a request. Needs [`Action::Inspect`].
-    pub fn estimate<'a>(&'a self, request: &'a QueryRequest) -> Call<'a, Estimate> {
-        self.perform(
-            Action::Inspect,
-            self.engine().estimate(self.name(), request),
-        )
+    pub fn estimate(&self, request: &(impl Clone + Into<QueryRequest>)) -> Call<'_, Estimate> {
+        let request = request.clone().into();
+        self.perform(Action::Inspect, async move {
+            self.engine().estimate(self.name(), &request).await
+        })
     }
 
     /// Returns a page of all documents in id order, as columns. Needs [`Action::Read`].
@@ -92,7 +108,7 @@ impl Tenant {
                 let meter = Meter::new(budget, 0, EXPORT_QUERY_BYTES_MAX);
                 export::page_query(cursor, self.quotas().max_results_per_query, &meter)?
             };
-            let response = self.query(&mut body.request).await?;
+            let response = self.query_in_place(&mut body.request).await?;
             let (result_bytes, format) = (response.memory_bytes(), body.format);
             let to_columns = move || Export::new(&response, format);
             self.caller().encode_result(result_bytes, to_columns).await
