@@ -42,7 +42,7 @@ impl Engine {
         self.delete_or_purge(name, true).await
     }
 
-    /// Ends the tenant of a name: purges its namespace, live or dropped, and hides its backups from `tenant_backups`.
+    /// Ends the tenant of a name: purges its namespace, live or dropped, and hides its backups from `list_of_tenant`.
     ///
     /// Errors: `NotFound` if the name has had no namespace since the last call; as `delete`. Repeat it after a cancellation.
     #[boxed]
