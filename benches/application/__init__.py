@@ -7,7 +7,7 @@ It needs Linux, numpy and the peers' packages, and for the remote store `minio` 
 | --- | --- |
 | `warm`, `tail`, `writing`, `cold` | each brings a server into a state, measures it and returns a table |
 | `running` | prints those tables as they come |
-| `bench` | what every state is given |
+| `bench` | what every state is given, and what the warm ones find |
 | `goals` | the figures to reach |
 | `asking` | sends queries, and warms a server up |
 | `store` | loads the rows, and starts servers on copies of them |

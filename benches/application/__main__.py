@@ -26,8 +26,6 @@ from .running import print_sections
 from .store import Store
 
 STATES = ("warm", "tail", "writing", *cold.HISTORIES)
-# A little less than the default of `flush.size`.
-TAIL_BYTES = 60_000_000
 
 
 def parse() -> argparse.Namespace:
@@ -93,7 +91,7 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
     builds += [kept(folder / name, partial(peers.build, name, folder / name, workload)) for name in given.peers]
     yield stored(builds)
 
-    tail_rows = given.tail_rows or int(TAIL_BYTES / rows.row_bytes()) // BLOCK_ROWS * BLOCK_ROWS
+    tail_rows = given.tail_rows or tail.full_rows(rows)
     bench = Bench(store, workload, given.kinds, given.rounds, given.queries // given.rounds, tail_rows)
     if "warm" in given.states:
         with contextlib.ExitStack() as stack:

@@ -2,7 +2,7 @@
 
 import statistics
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from vectors.peers import Peer
 from vectors.report import table
@@ -11,7 +11,7 @@ from vectors.yardstick import cost_between, settings_around
 
 from . import goals
 from .asking import ask, warm_up
-from .bench import Bench, median_ratio, milliseconds
+from .bench import Bench, Comparison, milliseconds, recall_text
 from .peers import PEER_OF
 from .queries import Query, Workload, recall, take
 from .store import NO_MERGES
@@ -19,6 +19,7 @@ from .store import NO_MERGES
 TUNING_QUERIES = 100
 # A small tenant is searched exactly, and a peer would pay out of proportion for a recall of 1.
 MATCHED_RECALL_MAX = 0.99
+OUR_WORDS = "our words"
 LEGEND = f"""\
 Warm and flushed, on a local directory. Elacsym's CPU is that of the whole server, with HTTP and strong consistency.
 Peers run in process and are driven through Python: their CPU includes the binding. Qdrant Edge runs at Elacsym's
@@ -57,19 +58,19 @@ class Contest:
             cpu, _, found = self.peer.ask(setting, [(query,) for query in queries])
             turns.add(cpu, found)
 
-    def peer_at_our_recall(self, truth: Sequence[set[str]]) -> tuple[list[float], str]:
-        """Returns the peer's CPU seconds in each round, and its recall as text."""
+    def peer_at_our_recall(self, truth: Sequence[set[str]]) -> tuple[list[float], float | None, bool]:
+        """Returns the peer's CPU seconds in each round, its recall, and whether that is the one wanted."""
         turns = list(self.theirs.values())
         if not truth:
-            return turns[0].cpu_seconds, ""
+            return turns[0].cpu_seconds, None, True
         wanted = min(MATCHED_RECALL_MAX, recall(self.ours.found, truth))
         recalls = [recall(one.found, truth) for one in turns]
         low, high = recalls[0], recalls[-1]
         if low < wanted <= high:
             pairs = zip(turns[0].cpu_seconds, turns[-1].cpu_seconds, strict=True)
-            return [cost_between((low, cheap), (high, dear), wanted) for cheap, dear in pairs], f"{wanted:.3f}"
+            return [cost_between((low, cheap), (high, dear), wanted) for cheap, dear in pairs], wanted, True
         nearest = 0 if wanted <= low else -1
-        return turns[nearest].cpu_seconds, f"{recalls[nearest]:.3f}*"
+        return turns[nearest].cpu_seconds, recalls[nearest], False
 
 
 def tuned(peer: Peer, server: Server, workload: Workload, queries: Sequence[Query]) -> list[int]:
@@ -83,7 +84,7 @@ def tuned(peer: Peer, server: Server, workload: Workload, queries: Sequence[Quer
     return settings_around(peer.library.settings, lambda one: recall(peer.ask(one, requests)[2], truth), wanted)
 
 
-def measure(bench: Bench, peers: Mapping[str, Peer]) -> str:
+def compare(bench: Bench, peers: Mapping[str, Peer]) -> list[Comparison]:
     streams, contests = bench.streams(), {}
     with bench.store.serve_copy(NO_MERGES) as server:
         warm_up(server, streams)
@@ -94,23 +95,35 @@ def measure(bench: Bench, peers: Mapping[str, Peer]) -> str:
         for _ in range(bench.rounds):
             for kind, contest in contests.items():
                 contest.round(server, take(streams[kind], bench.turn_queries))
-    head = ["kind", "CPU ms", "rows", "recall@10", "other's ms", "its recall", "ratio", *goals.HEAD, "the other"]
-    return f"{LEGEND}\n\n{table(head, [line(kind, contests, bench.workload) for kind in contests], 1)}"
+    return [comparison(kind, contests, bench.workload) for kind in contests]
 
 
-def line(kind: str, contests: Mapping[str, Contest], workload: Workload) -> list[str]:
+def comparison(kind: str, contests: Mapping[str, Contest], workload: Workload) -> Comparison:
     contest = contests[kind]
     ours, truth = contest.ours, workload.truth(contest.asked)
     rows = statistics.fmean(len(list(ids)) for ids in ours.found)
-    own = [kind, milliseconds(ours.cpu_seconds), f"{rows:.1f}", f"{recall(ours.found, truth):.3f}" if truth else ""]
+    own = Comparison(kind, len(ours.found), rows, ours.cpu_seconds, recall(ours.found, truth) if truth else None)
     if contest.peer:
-        theirs, their_recall = contest.peer_at_our_recall(truth)
+        theirs, their_recall, equal = contest.peer_at_our_recall(truth)
         library = contest.peer.library
         setting = library.knob.format(" to ".join(map(str, contest.theirs)))
-        name = ", ".join(filter(None, [f"{library.name} through Python", setting]))
-    elif kind == "search-box" and "words" in contests:
-        theirs, their_recall, name = contests["words"].ours.cpu_seconds, "", "our words"
-    else:
-        return [*own, "", "", "", *goals.cells(goals.WARM.get(kind), []), ""]
-    ratio = median_ratio(ours.cpu_seconds, theirs)
-    return [*own, milliseconds(theirs), their_recall, f"{ratio:.2f}", *goals.cells(goals.WARM.get(kind), [ratio]), name]
+        own = replace(own, other=library.name, other_setting=setting)
+        return replace(own, other_cpu_seconds=theirs, other_recall=their_recall, equal=equal)
+    if kind == "search-box" and "words" in contests:
+        return replace(own, other=OUR_WORDS, other_cpu_seconds=contests["words"].ours.cpu_seconds)
+    return own
+
+
+def measure(bench: Bench, peers: Mapping[str, Peer]) -> str:
+    head = ["kind", "CPU ms", "rows", "recall@10", "other's ms", "its recall", "ratio", *goals.HEAD, "the other"]
+    return f"{LEGEND}\n\n{table(head, [line(one) for one in compare(bench, peers)], 1)}"
+
+
+def line(one: Comparison) -> list[str]:
+    own = [one.kind, milliseconds(one.cpu_seconds), f"{one.rows:.1f}", recall_text(one.recall)]
+    goal = goals.WARM.get(one.kind)
+    if not one.other:
+        return [*own, "", "", "", *goals.cells(goal, []), ""]
+    theirs = [milliseconds(one.other_cpu_seconds), recall_text(one.other_recall) + ("" if one.equal else "*")]
+    name = ", ".join(filter(None, [one.other, one.other_setting]))
+    return [*own, *theirs, f"{one.ratio():.2f}", *goals.cells(goal, [one.ratio()]), name]

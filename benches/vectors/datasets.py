@@ -65,6 +65,14 @@ class Dataset:
         filters = [["And", [["price", "Gte", start], ["price", "Lt", start + width]]] for start in starts]
         return Queries(queries.kind, queries.vectors, truth, filters)
 
+    def first(self, count: int) -> "Dataset":
+        """Takes the first rows, as a copy that lets the others go."""
+        if count >= len(self.base):
+            return self
+        some = self.base[:count].copy()
+        kinds = [Queries(one.kind, one.vectors, nearest(some, one.vectors)) for one in self.kinds]
+        return Dataset(f"{self.name}, {count} rows", some, self.metric, kinds)
+
     def rotated(self, dimensions: int) -> "Dataset":
         """Turns the first half of the rows into more dimensions, which keeps all distances."""
         if dimensions < self.base.shape[1]:

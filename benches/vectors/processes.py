@@ -63,6 +63,15 @@ def folder_bytes(folder: str | Path) -> int:
     return sum(path.stat().st_blocks * 512 for path in Path(folder).rglob("*") if path.is_file())
 
 
+def read_through(folder: str | Path) -> None:
+    """Brings the files of a folder into the page cache."""
+    for path in Path(folder).rglob("*"):
+        if path.is_file():
+            with path.open("rb") as file:
+                while file.read(1 << 20):
+                    pass
+
+
 def started(target: Callable[..., None], *arguments: object) -> tuple[BaseProcess, "Connection[Any, Any]"]:
     """Starts a function in a process of its own. Returns that, and the pipe to it."""
     pipe, theirs = PROCESSES.Pipe()

@@ -6,7 +6,7 @@ from dataclasses import astuple, dataclass, field
 
 from .processes import Build
 from .proxy import Reads
-from .yardstick import Yardstick
+from .yardstick import Match, Yardstick
 
 WARM = "warm"
 LEGEND = """\
@@ -49,6 +49,8 @@ class Row:
     turns: list[Mapping[str, float]] = field(default_factory=list)
     # For each sample, the same queries on the fresh load just before, if the state has a server of its own.
     baselines: list[Sample] = field(default_factory=list)
+    # For each sample whose reads the proxy counted, the server's own counts.
+    reported: list[Sample] = field(default_factory=list)
     peak_mib: float = 0
     note: str = ""
 
@@ -60,18 +62,24 @@ class Row:
         pairs = zip(self.samples, self.turns, strict=True)
         return statistics.median(sample.cpu_seconds / turns[peer] for sample, turns in pairs)
 
+    def over_peer(self, yardstick: Yardstick, warm_recall: float) -> tuple[float, Match]:
+        # A narrow filter or a handful of queries may reach a recall of 1, for which a peer would pay out of proportion.
+        match = yardstick.match(self.kind, min(merged(self.samples).recall, warm_recall))
+        return self.in_turns(yardstick.name) / match.factor, match
+
+    def over_baseline(self) -> float:
+        pairs = zip(self.samples, self.baselines, strict=True)
+        return statistics.median(sample.cpu_seconds / baseline.cpu_seconds for sample, baseline in pairs)
+
 
 def cells(row: Row, warm: Row, yardsticks: Sequence[Yardstick]) -> list[str]:
     mean = merged(row.samples)
-    # A narrow filter or a handful of queries may reach a recall of 1, for which a peer would pay out of proportion.
-    recall = min(mean.recall, merged(warm.samples).recall)
     ratios = []
     for yardstick in yardsticks:
-        match = yardstick.match(row.kind, recall)
-        ratios.append(f"{row.in_turns(yardstick.name) / match.factor:.2f}{'' if match.equal else '*'}")
+        ratio, match = row.over_peer(yardstick, merged(warm.samples).recall)
+        ratios.append(f"{ratio:.2f}{'' if match.equal else '*'}")
     if row.baselines:
-        pairs = zip(row.samples, row.baselines, strict=True)
-        over_warm = statistics.median(sample.cpu_seconds / baseline.cpu_seconds for sample, baseline in pairs)
+        over_warm = row.over_baseline()
     elif yardsticks:
         over_warm = row.in_turns(yardsticks[0].name) / warm.in_turns(yardsticks[0].name)
     else:

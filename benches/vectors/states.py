@@ -47,6 +47,8 @@ OPTIONAL_STATES = ("new-queries", "churn", "growth")
 BYTES_PER_MERGING_QUERY = 16 << 10
 MERGED_BYTES_MAX = 1 << 30
 HISTORY_STEPS = 10
+CHURN = "ten rounds that replace a tenth"
+GROWTH = "growing tenfold"
 FIRST_QUERIES = 200
 BURST = 100
 WARMUP_QUERIES = 5_000
@@ -113,17 +115,15 @@ class Run:
         if "cold" in wanted or "cold-filter" in wanted:
             with remote_copy(self.store, self.options.delay_seconds) as remote:
                 if "cold" in wanted:
-                    self.cold(remote, "first query, remote store", 1)
+                    self.cold(remote, 1)
                 if "cold-filter" in wanted:
-                    self.cold(remote, f"the same, {100 * COLD_SHARE:g} % filter and attributes", COLD_SHARE)
+                    self.cold(remote, COLD_SHARE)
         if "small-cache" in wanted:
             self.small_cache()
         if "new-queries" in wanted:
             self.new_queries()
         if "restart" in wanted:
-            for number in range(self.options.rounds):
-                with self.serve() as server:
-                    self.first_queries(server, "a restart", number)
+            self.restart()
         with self.serve() as server:
             self.ask_until_merged(server)
             self.settle(server)
@@ -131,9 +131,9 @@ class Run:
             if "filters" in wanted:
                 self.filters(server)
             if "churn" in wanted:
-                self.history(server, "ten rounds that replace a tenth", self.churn)
+                self.history(server, CHURN, self.churn)
             if "growth" in wanted:
-                self.history(server, "growing tenfold", self.grow)
+                self.history(server, GROWTH, self.grow)
             if "writes" in wanted:
                 with self.serve_copy() as copy:
                     self.writes(server, copy)
@@ -256,11 +256,12 @@ class Run:
         self.end_round()
         return sum(sample.count for some in samples.values() for sample in some)
 
-    def cold(self, remote: Remote, state: str, share: float) -> None:
+    def cold(self, remote: Remote, share: float) -> None:
+        state = "first query, remote store"
         kinds = [queries[: self.options.rounds * COLD_STARTS] for queries in self.dataset.kinds]
         if share < 1:
+            state = f"the same, {100 * share:g} % filter and attributes"
             kinds = [self.dataset.filtered(queries, share, self.random) for queries in kinds]
-        reported: dict[str, list[Sample]] = {queries.kind: [] for queries in kinds}
         for first in range(0, self.options.rounds * COLD_STARTS, COLD_STARTS):
             for number, queries in itertools.product(range(first, first + COLD_STARTS), kinds):
                 # The check of the store at a start is a long chain of requests.
@@ -270,8 +271,8 @@ class Run:
                     remote.proxy.reset()
                     sample = over_http(server, queries[number : number + 1], ["stock"] if share < 1 else [])
                     row = self.record(state, queries.kind, server.process, replace(sample, reads=remote.proxy.reads()))
-                reported[queries.kind].append(sample)
-                own = merged(reported[queries.kind]).reads
+                row.reported.append(sample)
+                own = merged(row.reported).reads
                 assert own
                 row.note = f"reported: {own.round_trips:.1f}, {own.requests:.1f}, {own.size / 1e6:.2f}"
             self.end_round()
@@ -293,6 +294,11 @@ class Run:
                     from_disk[queries.kind].append((disk_bytes(server.process) - before) / sample.count)
                     row = self.record(state, queries.kind, server.process, sample)
                     row.note = f"{statistics.median(from_disk[queries.kind]) / 1e3:,.0f} kB not in the page cache"
+
+    def restart(self) -> None:
+        for number in range(self.options.rounds):
+            with self.serve() as server:
+                self.first_queries(server, "a restart", number)
 
     def new_queries(self) -> None:
         """Warms a server with rows of the set, then asks each query once: none finds its own reads in the cache."""
@@ -353,12 +359,15 @@ class Run:
             write_all(server)
             self.ask_until_merged(server)
             self.settle(server)
-            for _ in self.rounds(server):
-                for queries in self.dataset.kinds:
-                    baseline = self.baseline(fresh_server, server, queries)
-                    row = self.record(f"warm, after {name}", queries.kind, server.process, over_http(server, queries))
-                    row.baselines.append(baseline)
-                    row.note = f"{server.stats()['tail']['rows']:,} rows unflushed"
+            self.after_history(fresh_server, server, name)
+
+    def after_history(self, fresh_server: Server, server: Server, name: str) -> None:
+        for _ in self.rounds(server):
+            for queries in self.dataset.kinds:
+                baseline = self.baseline(fresh_server, server, queries)
+                row = self.record(f"warm, after {name}", queries.kind, server.process, over_http(server, queries))
+                row.baselines.append(baseline)
+                row.note = f"{server.stats()['tail']['rows']:,} rows unflushed"
 
     def ask_until_merged(self, server: Server) -> None:
         """Many queries without a write start merges of the small segments, which would fall into the rounds."""

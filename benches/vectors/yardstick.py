@@ -17,6 +17,8 @@ from .peers import Peer
 FIXED_RECALL = 0.975
 # A recall that so many steps have not raised is the best that the index gives.
 FLAT_STEPS = 3
+# A turn only tells the speed of the machine, so it needs fewer queries than a recall does.
+TURN_QUERIES = 250
 
 
 @dataclass(frozen=True)
@@ -46,7 +48,8 @@ class Yardstick:
 
     def turn(self) -> float:
         """Returns the CPU seconds of a query at the fixed setting, now."""
-        return self.cpu(*self.fixed)
+        kind, setting = self.fixed
+        return self.peer.ask(setting, [(vector, K) for vector in self.kinds[kind].vectors[:TURN_QUERIES]])[0]
 
     def recall(self, kind: str, setting: int) -> float:
         if (kind, setting) not in self.recalls:
