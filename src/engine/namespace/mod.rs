@@ -68,7 +68,10 @@ pub use self::options::{
     WriteLimits,
 };
 pub(crate) use self::past::{not_retained, snapshot_in};
-pub(crate) use self::prefetch::{PROBED_SELECTIVITY_DIVISOR, Prefetch, predicted_selectivity};
+pub(crate) use self::prefetch::{
+    PROBED_SELECTIVITY_DIVISOR, Prefetch, SCANNED_BYTES_MAX, SCANNED_SELECTIVITY_DIVISOR,
+    is_passed_over_while_cold, predicted_selectivity,
+};
 pub use self::queue::IdempotencyKey;
 pub(crate) use self::queue::{Forwarder, WriteReply, WriteRequest, WriteTerms};
 pub(crate) use self::results::Repetition;

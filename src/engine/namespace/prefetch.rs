@@ -6,10 +6,19 @@ use crate::index::tenants::Tenants;
 use crate::index::{self, IndexCoverage};
 use crate::lsm::{Segment, State};
 use crate::query::request::{QueryRequest, RankBy, Subquery};
+use crate::segment::VectorIndexReader;
 use crate::types::{AttrId, NamespaceSchema};
 
 /// A vector index is probed if at least one of its rows in this many matches. With fewer, a search scans most of its leaves.
 pub(crate) const PROBED_SELECTIVITY_DIVISOR: u64 = 40;
+/// If fewer than one row in this many match, fetching the scan codes of all rows is cheaper than fetching their nearest leaves or
+/// clusters. It also takes one round trip, wherever the matches lie.
+pub(crate) const SCANNED_SELECTIVITY_DIVISOR: usize = 9;
+/// The scan codes grow with all rows, and the leaves that a search fetches with the rows for each match. So from this many matches on,
+/// the leaves of an index are the fewer bytes, whatever its size.
+const SCANNED_MATCHES_MAX: usize = 80_000;
+/// Maximum bytes of scan codes that are fetched in one round trip.
+pub(crate) const SCANNED_BYTES_MAX: u64 = 48 << 20;
 
 /// Bytes that a query fetches with the footers of all segments, for attribute indexes and terms of which it needs a small part.
 /// More take longer than the round trips that they save.
@@ -25,7 +34,7 @@ const GUESSED_ID_FILTER_BYTES_MAX: u64 = 2 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Prefetch {
     /// The attributes of its approximate vector searches.
-    pub(crate) vector_attributes: Vec<AttrId>,
+    vector_attributes: Vec<AttrId>,
     /// The filters of those searches.
     vector_filters: Vec<BoundFilter>,
     /// Whether it reads attribute indexes for anything else: to sort, aggregate or search text.
@@ -99,6 +108,20 @@ impl Prefetch {
         self
     }
 
+    /// Whether to fetch the directory of a vector index of a state.
+    pub(crate) fn opens(&self, reader: &VectorIndexReader, state: &State) -> bool {
+        let is_passed_over = |filter| {
+            let n_matches = reader.members().iter().map(|member| {
+                let segment = &state.segments[member.position];
+                predicted_selectivity(segment, filter) * member.indexed.rows as f64
+            });
+            is_passed_over_while_cold(reader, n_matches.sum::<f64>() as usize)
+        };
+        let has_unfiltered_search = self.vector_filters.len() < self.vector_attributes.len();
+        self.vector_attributes.contains(&reader.index().attribute)
+            && (has_unfiltered_search || !self.vector_filters.iter().all(is_passed_over))
+    }
+
     /// The bytes to fetch before a segment's footer.
     pub(crate) fn lead(&self, segment: &Segment) -> u64 {
         match (self.needs_lead(segment), self.reads_id_filters) {
@@ -122,6 +145,17 @@ impl Prefetch {
             || (is_worth_guessing
                 && attributes.any(|attribute| segment.rows_without_index(*attribute) > 0))
     }
+}
+
+/// Whether a search among `n_matches` of an index's rows would probe it, but scans the codes of its segments while the leaves would
+/// have to be fetched.
+pub(crate) fn is_passed_over_while_cold(reader: &VectorIndexReader, n_matches: usize) -> bool {
+    let n_rows = reader.index().live_rows;
+    n_matches as u64 >= n_rows / PROBED_SELECTIVITY_DIVISOR
+        && ((n_matches * SCANNED_SELECTIVITY_DIVISOR) as u64) < n_rows
+        && n_matches <= SCANNED_MATCHES_MAX
+        && reader.scan_code_bytes() <= SCANNED_BYTES_MAX
+        && reader.is_cold()
 }
 
 /// The bytes of indexes before a segment's footer and its id filter.

@@ -149,3 +149,42 @@ async fn first_queries_with_filters(metric: DistanceMetric) {
         assert!(recall >= RECALL_MIN, "{case}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn first_query_reads_a_vector_index_only_if_its_filter_turns_out_wide_enough() {
+    const ROWS: usize = 20_000;
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let rig = Rig::on(Arc::clone(&bucket), |options| {
+        options.compaction.enabled = false
+    });
+    let mut corpus = Corpus::new(rig, DIMS, 12, 0.1);
+    corpus.add((0..ROWS).map(|row| row % TOPICS)).await;
+    settle(&corpus.rig).await;
+    // Statistics take these for independent, and so a quarter of the rows for a sixteenth.
+    let wide = json!(["And", [["topic", "Lt", 15], ["Not", ["topic", "Gte", 15]]]]);
+    let narrow = json!(["topic", "Lt", 3]);
+    let first_query = async |mut query: Value, filter: &Value| {
+        query["filters"] = filter.clone();
+        ask(&server(&bucket, 9), "POST", QUERY, query).await
+    };
+    let mut samples = Vec::new();
+    for (filter, n_topics) in [(&narrow, 3), (&wide, 15)] {
+        let mut sample = (Value::Null, Value::Null);
+        let keep_last = async |_: &Rig, query: Value| {
+            let answer = first_query(query.clone(), filter).await;
+            sample = (query, answer["performance"]["store_bytes"].clone());
+            answer
+        };
+        let recall = corpus.recall(0..24, |topic| topic < n_topics, keep_last);
+        assert!(recall.await >= RECALL_MIN, "{filter}");
+        samples.push((filter, sample));
+    }
+    for key in corpus.rig.keys(".vix").await {
+        bucket.delete(&key).await.expect("a delete");
+    }
+    for (filter, (query, bytes_with_index)) in samples {
+        let answer = first_query(query, filter).await;
+        let reads_the_same = answer["performance"]["store_bytes"] == bytes_with_index;
+        assert_eq!(reads_the_same, *filter == narrow, "{filter}");
+    }
+}

@@ -249,10 +249,7 @@ impl NodeState {
     pub(crate) async fn open_segments(&self, state: &State, prefetch: &Prefetch) {
         let mut reads: Vec<BoxFuture<'static, ()>> = Vec::new();
         for reader in self.index_storage().readers(state, &[]) {
-            if prefetch
-                .vector_attributes
-                .contains(&reader.index().attribute)
-            {
+            if prefetch.opens(&reader, state) {
                 reads.push(async move { drop(reader.open().await) }.boxed());
             }
         }

@@ -5,7 +5,10 @@
 
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
 use crate::format::segment::VectorClusters;
-use crate::namespace::PROBED_SELECTIVITY_DIVISOR;
+use crate::namespace::{
+    PROBED_SELECTIVITY_DIVISOR, SCANNED_BYTES_MAX, SCANNED_SELECTIVITY_DIVISOR,
+    is_passed_over_while_cold,
+};
 use crate::segment::{SegmentReader, VectorIndexReader};
 use crate::store::StoreKind;
 use crate::types::AttrId;
@@ -18,11 +21,6 @@ const CODED_MATCHES_PER_RESULT: usize = 4;
 const DEPTH_EXPONENT: f64 = 0.25;
 /// The least depth of an index. The stop rule probes about so much of it even if it yields no near row.
 const DEPTH_MIN: f64 = 0.5;
-/// If fewer than one row in this many match, fetching the scan codes of all rows is cheaper than fetching their nearest leaves or
-/// clusters. It also takes one round trip, wherever the matches lie.
-const SCANNED_SELECTIVITY_DIVISOR: usize = 9;
-/// Maximum bytes of scan codes that are fetched in one round trip.
-pub(super) const SCANNED_BYTES_MAX: u64 = 48 << 20;
 /// Probing a cluster fetches its row codes too, and so this many times the bytes.
 const PROBE_BYTES_FACTOR: usize = 4;
 /// The cost of a request to a remote store, in bytes.
@@ -91,10 +89,7 @@ impl VectorPlan {
             {
                 continue;
             }
-            if ((matching * SCANNED_SELECTIVITY_DIVISOR) as u64) < rows
-                && reader.scan_code_bytes() <= SCANNED_BYTES_MAX
-                && reader.is_cold()
-            {
+            if is_passed_over_while_cold(reader, matching) {
                 plan.cold_indexes.push(index);
                 continue;
             }

@@ -8,12 +8,14 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::filter::filter_part;
 use super::inputs::NearestQuery;
-use super::plan::{SCANNED_BYTES_MAX, VectorPlan, usable_indexes};
+use super::plan::{VectorPlan, usable_indexes};
 use super::tenants::{TenantScan, tenants_of};
 use super::{leaves, segments};
 use crate::error::Result;
 use crate::filter::{BoundFilter, Verdict};
-use crate::namespace::{SEGMENT_CONCURRENCY, predicted_selectivity, with_segment_context};
+use crate::namespace::{
+    SCANNED_BYTES_MAX, SEGMENT_CONCURRENCY, predicted_selectivity, with_segment_context,
+};
 use crate::query::bind::BoundQuery;
 use crate::read::scan::filter::matching_part;
 use crate::read::scan::top::SegmentTop;
@@ -46,6 +48,20 @@ pub(in crate::read) async fn scan(
     let mut readers = usable_indexes(&source.vector_indexes, nearest);
     readers.retain(|_| !tenant_scan.suffices());
     let may_defer = !readers.is_empty();
+    let is_unopened = |reader: &&VectorIndexReader| reader.is_remote() && reader.cached().is_none();
+    // A search that will probably scan the codes of all segments needs no directory.
+    let postponed_readers = match &query.filter {
+        Some(filter)
+            if readers.iter().all(is_unopened)
+                && guessed_plan(source, &readers, filter, nearest)
+                    .cold_indexes
+                    .len()
+                    == readers.len() =>
+        {
+            std::mem::take(&mut readers)
+        }
+        _ => Vec::new(),
+    };
     let is_filtered = |(_, verdict): &&(Part, Verdict)| *verdict != Verdict::Always;
     let filtered_segments = parts.iter().filter(is_filtered);
     let filtered_segments = Vec::from_iter(filtered_segments.map(|(part, _)| part.reader.clone()));
@@ -62,7 +78,8 @@ pub(in crate::read) async fn scan(
         let indexes = open_indexes(source, readers).await?;
         if let Some(filter) = &query.filter
             && !is_filter_done.load(Ordering::Relaxed)
-            && indexes.iter().any(|index| index.reader.is_remote())
+            && (!postponed_readers.is_empty()
+                || indexes.iter().any(|index| index.reader.is_remote()))
         {
             Box::pin(prefetch(
                 source,
@@ -75,7 +92,10 @@ pub(in crate::read) async fn scan(
         }
         Ok(indexes)
     };
-    let (parts, indexes) = try_join(filter_parts, open_and_prefetch).await?;
+    let (parts, mut indexes) = try_join(filter_parts, open_and_prefetch).await?;
+    if !postponed_readers.is_empty() {
+        indexes = Box::pin(open_if_probed(source, postponed_readers, &parts, nearest)).await?;
+    }
     search_intact(source, &parts, indexes, &tenant_scan, nearest).await
 }
 
@@ -112,6 +132,55 @@ async fn search_intact(
     }
 }
 
+/// The plan if the filter matched as many rows as the statistics suggest.
+fn guessed_plan(
+    source: &Source,
+    readers: &[&VectorIndexReader],
+    filter: &BoundFilter,
+    nearest: NearestQuery<'_>,
+) -> VectorPlan {
+    VectorPlan::predicted(readers, nearest.k, |position| {
+        let selectivity = predicted_selectivity(source.segments[position].segment(), filter);
+        (selectivity * source.live_masks[position].count() as f64) as usize
+    })
+}
+
+/// Opens the indexes only if the filtered segments have enough matches to probe one.
+async fn open_if_probed(
+    source: &Source,
+    readers: Vec<&VectorIndexReader>,
+    parts: &[Part],
+    nearest: NearestQuery<'_>,
+) -> Result<Vec<OpenVectorIndex>> {
+    let plan = VectorPlan::predicted(&readers, nearest.k, |position| {
+        let n_matches = |part: &Part| deferred_share(part) * part.live_mask.count() as f64;
+        find_part(parts, position).map_or(0.0, n_matches) as usize
+    });
+    if !plan.probes.is_empty() {
+        return open_indexes(source, readers).await;
+    }
+    record_spared_search(&plan, &readers, parts, nearest);
+    Ok(Vec::new())
+}
+
+/// The share of a segment's rows that its deferred ranges admit.
+fn deferred_share(part: &Part) -> f64 {
+    let ranges = part.deferred_ranges.as_ref();
+    ranges.map_or(1.0, |ranges| ranges.share)
+}
+
+fn record_spared_search(
+    plan: &VectorPlan,
+    readers: &[&VectorIndexReader],
+    parts: &[Part],
+    nearest: NearestQuery<'_>,
+) {
+    if let Some(part) = parts.first() {
+        let cold_readers = plan.cold_indexes.iter().map(|index| readers[*index]);
+        leaves::record_spared_search(cold_readers.collect(), readers, part, nearest);
+    }
+}
+
 /// Fetches the leaves that the search would probe if the filter matched as many rows as the statistics suggest, or else the
 /// centroids of the segments.
 async fn prefetch(
@@ -122,10 +191,7 @@ async fn prefetch(
     nearest: NearestQuery<'_>,
 ) {
     let readers: Vec<&VectorIndexReader> = indexes.iter().map(|index| &index.reader).collect();
-    let plan = VectorPlan::predicted(&readers, nearest.k, |position| {
-        let selectivity = predicted_selectivity(source.segments[position].segment(), filter);
-        (selectivity * source.live_masks[position].count() as f64) as usize
-    });
+    let plan = guessed_plan(source, &readers, filter, nearest);
     if !plan.probes.is_empty() {
         return leaves::prefetch(source, indexes, &plan.probes, nearest).await;
     }
@@ -214,20 +280,13 @@ async fn run_plan(
     let plan = VectorPlan::new(&readers, nearest.k, |index, member| {
         let part = find_part(parts, readers[index].members()[member].position);
         part.map_or(0, |part| {
-            let share = part
-                .deferred_ranges
-                .as_ref()
-                .map_or(1.0, |ranges| ranges.share);
             let n_covered = indexes[index]
                 .addresses
                 .count_covered(member, &part.live_mask);
-            (share * n_covered as f64) as usize
+            (deferred_share(part) * n_covered as f64) as usize
         })
     });
-    if let Some(part) = parts.first() {
-        let cold_readers = plan.cold_indexes.iter().map(|index| readers[*index]);
-        leaves::record_spared_search(cold_readers.collect(), &readers, part, nearest);
-    }
+    record_spared_search(&plan, &readers, parts, nearest);
     let (tenant_parts, remaining_parts): (Vec<Part>, Vec<Part>) = parts
         .iter()
         .filter_map(|part| without_probed_rows(part, &plan, indexes))

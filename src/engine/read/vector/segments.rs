@@ -8,12 +8,12 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::exact::compare_part;
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
-use super::plan::{CodesPlace, SCANNED_BYTES_MAX, Strategy, codes_spare_reads};
+use super::plan::{CodesPlace, Strategy, codes_spare_reads};
 use super::rerank::rerank;
 use crate::boxed;
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
-use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::namespace::{SCANNED_BYTES_MAX, SEGMENT_CONCURRENCY, with_segment_context};
 use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{CandidateRow, Part};
