@@ -432,3 +432,19 @@ async fn selectivity_of_skewed_values_is_their_real_share() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn plan_of_a_segment_shows_the_real_share_of_a_skewed_value() {
+    let rig = Rig::new();
+    let kind = |id| if id % 1_000 == 0 { "rare" } else { "common" };
+    let rows = Vec::from_iter((0..4_000).map(|id| json!({"id": id, "kind": kind(id)})));
+    rig.write(json!({"upsert_rows": rows})).await;
+    rig.post("flush").await;
+    let query = json!({"filters": ["kind", "Eq", "rare"], "limit": 5});
+    let plan = rig
+        .ok("POST", "/v2/namespaces/t/explain_query", query)
+        .await;
+    let plan = plan["plan_text"].as_str().expect("a plan");
+    assert!(plan.contains("about 0.0010 of 4000 rows match"), "{plan}");
+    assert!(plan.contains("planned for a share of 0."), "{plan}");
+}

@@ -109,9 +109,8 @@ async fn count_all(
                 .visibility(view, namespace.cutoffs(view))
                 .await
                 .ok()?;
-            count_matches(&Source::new(view, visibility, &namespace.shared), filter)
-                .await
-                .ok()
+            let source = Source::new(view, visibility, &namespace.shared);
+            Some(count_matches(&source, filter).await.ok()?.0)
         };
         counts.push(count.await);
     }

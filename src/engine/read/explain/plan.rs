@@ -7,13 +7,14 @@ use crate::error::Result;
 use crate::filter::Verdict;
 use crate::namespace::with_segment_context;
 use crate::query::order::{BoundOrder, OrderBy};
+use crate::query::plan::CostInputs;
 use crate::query::reply::SubqueryResult;
 use crate::query::request::{FuseBy, QueryRequest};
 use crate::query::{BoundQuery, BoundRank};
 use crate::read::bind::{BoundSubquery, PreparedSubquery};
 use crate::read::scan::plan::{FilterUse, choose};
 use crate::read::scan::prune::prune_segments;
-use crate::read::scan::selectivity::count_matches;
+use crate::read::scan::selectivity::{SegmentShares, count_matches};
 use crate::read::source::{Part, Source};
 use crate::read::vector::inputs::NearestQuery;
 use crate::read::vector::plan::{CodesPlace, Strategy, VectorPlan, usable_indexes};
@@ -22,6 +23,8 @@ use crate::types::WalSeq;
 
 /// Maximum segments that a plan lists individually.
 const SEGMENTS_LISTED_MAX: usize = 100;
+/// The factor by which the planner's guess of a segment's matches may be off before the count takes its place.
+const GUESS_ERROR_MAX: f64 = 2.0;
 
 /// Describes how the subqueries of a request would run on a source. Errors: from reading footers. Cancel safe.
 #[boxed]
@@ -74,8 +77,11 @@ pub(in crate::read) async fn describe(
         if source.is_restricted {
             continue;
         }
+        let mut counted_shares = SegmentShares::new();
         if let Some(filter) = filter {
-            let share = count_matches(source, filter).await?.share_of(rows);
+            let matches;
+            (matches, counted_shares) = count_matches(source, filter).await?;
+            let share = matches.share_of(rows);
             write_line(
                 &mut text,
                 1,
@@ -95,7 +101,7 @@ pub(in crate::read) async fn describe(
         for (part, verdict) in parts.iter().take(SEGMENTS_LISTED_MAX) {
             let segment = part.reader.segment();
             let description = async {
-                let filter_text = describe_filter(part, *verdict, bound).await?;
+                let filter_text = describe_filter(part, *verdict, bound, &counted_shares).await?;
                 let search_text =
                     describe_vector_search(part, bound, &vector_plan, &tenant_scan).await?;
                 Ok(format!("{filter_text}{search_text}"))
@@ -144,7 +150,12 @@ pub(in crate::read) async fn describe(
 }
 
 /// Describes a segment's filter plan and its cost inputs.
-async fn describe_filter(part: &Part, verdict: Verdict, bound: &BoundSubquery) -> Result<String> {
+async fn describe_filter(
+    part: &Part,
+    verdict: Verdict,
+    bound: &BoundSubquery,
+    counted_shares: &SegmentShares,
+) -> Result<String> {
     let filter = bound.filter().filter(|_| verdict != Verdict::Always);
     let (filter, consumer) = match (filter, bound) {
         (None, _) | (_, BoundSubquery::Recall(_)) => {
@@ -154,7 +165,18 @@ async fn describe_filter(part: &Part, verdict: Verdict, bound: &BoundSubquery) -
         (Some(filter), BoundSubquery::Totals(totals)) => (filter, FilterUse::Totals(totals)),
     };
     let choice = choose(part, filter, consumer, part.plan).await?;
-    Ok(format!("{}: {}", choice.plan.name(), choice.costs))
+    let (plan, costs) = (choice.plan.name(), choice.costs);
+    let is_far_from_guess =
+        |share: &f64| share.max(costs.share) > GUESS_ERROR_MAX * share.min(costs.share);
+    Ok(match counted_shares.get(&part.segment_number).copied() {
+        Some(share) if is_far_from_guess(&share) => format!(
+            "{plan}: {}; planned for a share of {:.4}",
+            CostInputs { share, ..costs },
+            costs.share
+        ),
+        Some(_) => format!("{plan}: {costs}"),
+        None => format!("{plan}: {costs}; the share is guessed"),
+    })
 }
 
 /// The vector search of a subquery; `None` unless it is approximate.

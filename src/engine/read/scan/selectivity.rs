@@ -1,5 +1,7 @@
 //! The share of rows that a filter keeps, counted in the tail and in the attribute indexes of a few segments.
 
+use std::collections::BTreeMap;
+
 use futures::future::try_join_all;
 
 use super::filter::narrow;
@@ -31,12 +33,15 @@ impl Matches {
     }
 }
 
+/// The share of the live rows that match in each counted segment, by its position.
+pub(in crate::read) type SegmentShares = BTreeMap<usize, f64>;
+
 /// Counts the matches. Reads no documents, so conditions without an index are guessed. Errors: from the readers. Cancel safe.
 #[boxed]
 pub(in crate::read) async fn count_matches(
     source: &Source,
     filter: &BoundFilter,
-) -> Result<Matches> {
+) -> Result<(Matches, SegmentShares)> {
     let (parts, _) = prune_segments(source, Some(filter));
     let (certain, mut uncertain): (Vec<_>, Vec<_>) = parts
         .into_iter()
@@ -52,16 +57,20 @@ pub(in crate::read) async fn count_matches(
     uncertain.truncate(COUNTED_SEGMENTS_MAX);
     let scale = n_uncertain / n_rows(&uncertain).max(1.0);
     isolate_cold_segments(&mut uncertain)?;
-    let counts = try_join_all(
-        uncertain
-            .into_iter()
-            .map(|(part, _)| count_in_segment(part, filter)),
-    )
-    .await?;
-    Ok(Matches {
+    let countings = (uncertain.iter()).map(|(part, _)| count_in_segment(part.clone(), filter));
+    let counts = try_join_all(countings).await?;
+    let matches = Matches {
         in_segments: n_rows(&certain) + scale * counts.iter().sum::<f64>(),
         in_tail: in_tail(source, filter.clone()).await?.count() as f64,
-    })
+    };
+    let mut shares = SegmentShares::new();
+    for ((part, _), count) in uncertain.iter().zip(counts) {
+        shares.insert(
+            part.segment_number,
+            count / part.live_mask.count().max(1) as f64,
+        );
+    }
+    Ok((matches, shares))
 }
 
 /// Keeps the reads of cold segments out of the cache, whose state an estimate or a plan is about to describe.
