@@ -9,6 +9,7 @@
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod attribute;
+mod best;
 mod block;
 mod build;
 mod column;
@@ -36,6 +37,7 @@ mod verify;
 mod zone;
 
 pub use attribute::{AttributeIndex, IndexCoverage, Lookup, Section};
+pub use best::ScoredRow;
 pub use block::{Block, GroupStats, Values};
 pub use build::{AttributeDraft, build};
 pub use column::{Column, GROUP_ROWS};
@@ -46,7 +48,7 @@ pub use pages::{Pages, Work};
 pub use scan::{ColumnScan, Rows};
 pub use select::{Selection, Sources, split};
 pub use sorted::{ColumnRead, ColumnValues, NumberRange, RangeFilter, SortedColumn, split_ranges};
-pub use sparse::{ScoredRow, SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
+pub use sparse::{SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
 pub use term::value_of_number;
 pub use text::{
     Addend, Corpus, LocatedTerms, Occurrences, Postings, Scorer, Term, TermInfos, TextDetail,

@@ -16,7 +16,7 @@ mod verify;
 use std::ops::Range;
 
 pub use build::{SparseDraft, build_sparse};
-pub use top::{ScoredRow, SparseTop};
+pub use top::SparseTop;
 pub use verify::verify_sparse;
 
 use super::attribute::Section;

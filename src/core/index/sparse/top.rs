@@ -9,8 +9,6 @@
 //! same holds for any subset of the dimensions, for rows that have no others. Bounds therefore need no slack, and a row that
 //! ties the threshold loses because its row number is larger.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -19,6 +17,7 @@ use super::list::{List, weight_to_f64};
 use super::open::{Cursor, Term, WINDOW_ROWS, WINDOW_WORDS, Window};
 use crate::error::Result;
 use crate::filter::RowMask;
+use crate::index::best::{BestRows, ScoredRow};
 use crate::index::cursor::corrupt;
 use crate::index::dictionary::{self, Dictionary, KeyRange};
 use crate::index::pages::WINDOW_BYTES;
@@ -32,17 +31,6 @@ const STRIDE_ROWS: u32 = 4 * WINDOW_ROWS;
 const FULL_READ_BYTES_MAX: u64 = 2 << 20;
 /// If a window has at most this many essential postings, candidates are collected before scoring.
 const PREFILTER_POSTINGS_MAX: usize = WINDOW_ROWS as usize / 32;
-/// Cap on the initial heap capacity.
-const INITIAL_CAPACITY_MAX: usize = 1_024;
-
-/// A row and its product with the query.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct ScoredRow {
-    /// The row number.
-    pub row: u32,
-    /// The score; always positive.
-    pub score: f64,
-}
 
 /// Finds the `k` candidates with the highest dot product with a sparse vector. Only positive products match. Ties are broken by
 /// row number.
@@ -57,8 +45,7 @@ pub struct SparseTop {
     terms: Vec<Term>,
     /// The next stride.
     next_stride: u32,
-    /// The top-k heap, worst on top. Scores are positive, so their bits sort correctly.
-    heap: BinaryHeap<(Reverse<u64>, u32)>,
+    best_rows: BestRows,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -90,14 +77,8 @@ impl SparseTop {
             stage: Stage::Dimensions,
             terms: Vec::new(),
             next_stride: 0,
-            heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
+            best_rows: BestRows::new(k, 0.0),
         }
-    }
-
-    /// The score a row must exceed to enter the top k.
-    fn threshold(&self) -> f64 {
-        let worst_hit = self.heap.peek().filter(|_| self.heap.len() >= self.k);
-        worst_hit.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits))
     }
 
     /// Looks up the dimensions; returns `false` if bytes must be fetched first.
@@ -155,7 +136,7 @@ impl SparseTop {
     /// Plans the next strides that may contain competitive rows.
     fn plan(&self) -> Plan {
         let n_strides = self.index.n_rows.div_ceil(STRIDE_ROWS);
-        let threshold = self.threshold();
+        let threshold = self.best_rows.threshold();
         let mut plan = Plan {
             chunks: vec![Vec::new(); self.terms.len()],
             next_stride: n_strides,
@@ -250,7 +231,7 @@ impl SparseTop {
         for cursor in cursors.iter_mut() {
             window_stats.push(cursor.seek(&window)?);
         }
-        let mut threshold = self.threshold();
+        let mut threshold = self.best_rows.threshold();
         let max_scores: Vec<f64> = window_stats.iter().map(|stats| stats.max_score).collect();
         let Some(is_essential) = mark_essential(&max_scores, threshold) else {
             return Ok(());
@@ -301,21 +282,12 @@ impl SparseTop {
                 remaining_bits &= remaining_bits - 1;
                 let sum = sums.get(row).copied().unwrap_or(0.0);
                 if sum > threshold {
-                    self.push_top(sum, start + row as u32);
-                    threshold = self.threshold();
+                    self.best_rows.push(start + row as u32, sum);
+                    threshold = self.best_rows.threshold();
                 }
             }
         }
         Ok(())
-    }
-
-    fn push_top(&mut self, sum: f64, row: u32) {
-        let entry = (Reverse(sum.to_bits()), row);
-        if self.heap.len() < self.k {
-            self.heap.push(entry);
-        } else if let Some(mut last) = self.heap.peek_mut() {
-            *last = entry;
-        }
     }
 }
 
@@ -418,12 +390,7 @@ impl Work for SparseTop {
                 Stage::Rows => {
                     let plan = self.plan();
                     if plan.strides.is_empty() {
-                        let heap = std::mem::take(&mut self.heap).into_sorted_vec().into_iter();
-                        let scored_rows = heap.map(|(Reverse(bits), row)| ScoredRow {
-                            row,
-                            score: f64::from_bits(bits),
-                        });
-                        return Ok(Some(scored_rows.collect()));
+                        return Ok(Some(self.best_rows.take()));
                     }
                     if !pages.request(plan.ranges.iter().cloned()) {
                         return Ok(None);

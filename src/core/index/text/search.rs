@@ -5,8 +5,6 @@
 //! tokens are scored first. The others follow, highest bound first, for the rows that are still competitive, so most blocks of
 //! frequent tokens are never decoded. Term scores are rounded so that sums are order-independent.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::ops::Range;
 
 use super::cursor::{Addend, Cursor};
@@ -16,12 +14,10 @@ use super::score::Scorer;
 use super::sums::{Sums, WINDOW_ROWS, WINDOW_WORDS, each_bit};
 use crate::error::Result;
 use crate::filter::RowMask;
-use crate::index::sparse::ScoredRow;
+use crate::index::best::{BestRows, ScoredRow};
 
 /// The score of a prefix match.
 const PREFIX_SCORE: f64 = 1.0;
-/// Cap on the initial heap capacity.
-const INITIAL_CAPACITY_MAX: usize = 1_024;
 /// Looking up one row in a list costs as much as scanning this many postings.
 const POSTINGS_PER_LOOKUP: usize = 8;
 
@@ -46,34 +42,19 @@ impl Collector for Vec<ScoredRow> {
     }
 }
 
-/// Collects the top `k`.
-struct TopCollector {
-    k: usize,
-    floor: f64,
-    /// The top-k heap, worst on top. Scores are positive, so their bits sort correctly.
-    heap: BinaryHeap<(Reverse<u64>, u32)>,
-}
-
-impl Collector for TopCollector {
+impl Collector for BestRows {
     fn threshold(&self) -> f64 {
-        let worst_score = self.heap.peek().filter(|_| self.heap.len() >= self.k);
-        let worst_score = worst_score.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits));
-        worst_score.max(self.floor)
+        Self::threshold(self)
     }
 
     fn offer(&mut self, row: u32, score: f64) {
-        let entry = (Reverse(score.to_bits()), row);
-        if self.heap.len() < self.k {
-            self.heap.push(entry);
-        } else if let Some(mut last) = self.heap.peek_mut() {
-            *last = entry;
-        }
+        self.push(row, score);
     }
 }
 
 /// Collects the top `k`, and the rows that rounding may have put below them.
 struct NearTopCollector {
-    top: TopCollector,
+    top: BestRows,
     rows: Vec<ScoredRow>,
 }
 
@@ -85,7 +66,7 @@ impl Collector for NearTopCollector {
     fn offer(&mut self, row: u32, score: f64) {
         self.rows.push(ScoredRow { row, score });
         if score > self.top.threshold() {
-            self.top.offer(row, score);
+            self.top.push(row, score);
         }
     }
 }
@@ -98,13 +79,8 @@ pub fn near_best(
     k: usize,
     floor: f64,
 ) -> Result<(RowMask, f64)> {
-    let top = TopCollector {
-        k,
-        floor,
-        heap: BinaryHeap::new(),
-    };
     let mut collector = NearTopCollector {
-        top,
+        top: BestRows::new(k, floor),
         rows: Vec::new(),
     };
     search(addends, rows, &mut collector)?;
@@ -133,18 +109,9 @@ impl Postings {
         if k == 0 {
             return Ok(Vec::new());
         }
-        let mut collector = TopCollector {
-            k,
-            floor: floor.next_down().max(0.0),
-            heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
-        };
-        search(&[self.alone(scorer)], rows, &mut collector)?;
-        let sorted_hits = collector.heap.into_sorted_vec().into_iter();
-        let to_scored_row = |(Reverse(bits), row)| ScoredRow {
-            row,
-            score: f64::from_bits(bits),
-        };
-        Ok(sorted_hits.map(to_scored_row).collect())
+        let mut best_rows = BestRows::new(k, floor.next_down().max(0.0));
+        search(&[self.alone(scorer)], rows, &mut best_rows)?;
+        Ok(best_rows.take())
     }
 
     /// Scores all of `rows` that match any token, in row order. Errors: `Corrupted`.
