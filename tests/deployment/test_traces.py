@@ -125,6 +125,12 @@ def test_server_runs_without_traces_where_they_are_off_or_misconfigured(processe
     assert (name in server.log()) == warns
 
 
+def test_server_says_that_it_sends_no_metrics_by_otlp(processes, collector):
+    server = processes.serve(MEMORY | collector.settings() | {"OTEL_METRICS_EXPORTER": "otlp"})
+    server.stop()
+    assert "`prometheus` receiver" in server.log()
+
+
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("hangs", [False, True])
 def test_dead_or_hung_collector_fails_no_request(processes, protocol, hangs):

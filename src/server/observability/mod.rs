@@ -5,6 +5,4 @@
 pub mod log;
 #[cfg(feature = "grpc")]
 pub mod otlp;
-#[cfg(feature = "grpc")]
-mod staging;
 mod targets;

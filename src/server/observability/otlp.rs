@@ -12,20 +12,15 @@ use opentelemetry_otlp::{Protocol, WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
-use opentelemetry_sdk::trace::{BatchSpanProcessor, SdkTracerProvider, SpanData, SpanExporter};
+use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use tokio::runtime::Handle;
 
-use super::staging::StagingProcessor;
 use crate::config::Environment;
 use crate::telemetry::install_tracer;
 use crate::telemetry::metrics::TraceMetrics;
 
 /// Timeout for flushing spans at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-/// The default of `OTEL_BSP_MAX_QUEUE_SIZE`.
-const DEFAULT_QUEUE_SPANS: u32 = 2_048;
-/// Maximum time that a span is staged.
-const STAGING_MS_MAX: u64 = 2_000;
 
 /// A running exporter. Flushes remaining spans on drop.
 #[derive(Debug)]
@@ -36,10 +31,13 @@ impl Export {
     ///
     /// Needs a multi-threaded runtime, and a TLS provider.
     pub fn start(environment: &Environment, metrics: &TraceMetrics) -> Option<Self> {
+        if (environment.get("OTEL_METRICS_EXPORTER")).is_some_and(names_otlp) {
+            tracing::warn!(
+                "ignoring OTEL_METRICS_EXPORTER, since only traces are sent by OTLP: have the collector's `prometheus` receiver scrape /metrics"
+            );
+        }
         let is_enabled = match environment.get("OTEL_TRACES_EXPORTER") {
-            Some(names) => names
-                .split(',')
-                .any(|name| name.trim().eq_ignore_ascii_case("otlp")),
+            Some(names) => names_otlp(names),
             None => exporter_option(environment, "ENDPOINT").is_some(),
         };
         if !is_enabled || environment.is_true("OTEL_SDK_DISABLED") {
@@ -54,16 +52,9 @@ impl Export {
             metrics: metrics.clone(),
             is_failing: AtomicBool::new(false),
         };
-        let env_number = |name| environment.get(name)?.parse::<u32>().ok();
-        let staging_processor = StagingProcessor::start(
-            BatchSpanProcessor::builder(exporter).build(),
-            env_number("OTEL_BSP_MAX_QUEUE_SIZE").unwrap_or(DEFAULT_QUEUE_SPANS) as usize,
-            env_number("OTEL_BSP_SCHEDULE_DELAY")
-                .map_or(STAGING_MS_MAX, |ms| u64::from(ms).clamp(1, STAGING_MS_MAX)),
-        );
         let builder = SdkTracerProvider::builder()
             .with_resource(resource(environment))
-            .with_span_processor(staging_processor);
+            .with_batch_exporter(exporter);
         install_tracer(builder).map(Self)
     }
 }
@@ -74,6 +65,11 @@ impl Drop for Export {
             tracing::warn!(%error, "last spans were not exported");
         }
     }
+}
+
+fn names_otlp(exporters: &str) -> bool {
+    let mut names = exporters.split(',');
+    names.any(|name| name.trim().eq_ignore_ascii_case("otlp"))
 }
 
 /// Returns an exporter option, preferring the trace-specific variable to the general one.
