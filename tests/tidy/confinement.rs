@@ -73,6 +73,18 @@ const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
     ("clap", &["cli"], "take `Settings` as an argument"),
 ];
 
+/// The parts of `NodeState`, and the layers that may use each besides `namespace`, which defines them.
+const NODE_STATE_PARTS: &[(&str, &[&str])] = &[
+    (
+        "query_state",
+        &["read", "history", "fleet_member", "engine"],
+    ),
+    ("job_permits", &["maintain"]),
+    ("work_memory", &["write", "history", "engine"]),
+    ("store_health", &["catalog", "background", "engine"]),
+    ("work_signals", &["background"]),
+];
+
 /// Types that adapters reach only through the service.
 const BEHIND_THE_SERVICE: &[&str] = &["Engine", "Node", "Tenancy"];
 
@@ -140,6 +152,28 @@ pub(crate) fn check_exclusive(path: &str, text: &str) -> Vec<String> {
             violations.push(format!(
                 "{path}:{}: only {owners:?} may name `{name}`: {instead}",
                 line_of(&code, at)
+            ));
+        }
+    }
+    violations
+}
+
+/// Checks that each layer of the engine uses only its parts of the node's state.
+pub(crate) fn check_node_state(path: &str, text: &str) -> Vec<String> {
+    let is_checked = is_shipped(path) && crate_of(path) == Some("engine");
+    let Some(module) = module_of(path).filter(|module| is_checked && *module != "namespace") else {
+        return Vec::new();
+    };
+    let (code, _) = split_tests(&code_only(text));
+    let mut violations = Vec::new();
+    for (part, layers) in NODE_STATE_PARTS {
+        for at in words(&code, part)
+            .into_iter()
+            .filter(|_| !layers.contains(&module))
+        {
+            let line = line_of(&code, at);
+            violations.push(format!(
+                "{path}:{line}: only {layers:?} may use `{part}`: call one of them"
             ));
         }
     }
@@ -232,6 +266,16 @@ fn lint_reports_a_restricted_crate_or_type_outside_its_owning_module() {
     assert_eq!(check_exclusive("src/api/service/mod.rs", text).len(), 1);
     assert_eq!(check_exclusive("src/engine/wal/mod.rs", text).len(), 1);
     assert_eq!(check_exclusive("src/server/http/error.rs", text), [""; 0]);
+}
+
+#[test]
+fn lint_reports_a_layer_that_uses_the_state_of_another() {
+    let text = "let permit = shared.job_permits.compactions.acquire();\n";
+    assert_eq!(check_node_state("src/engine/read/view.rs", text).len(), 1);
+    assert_eq!(
+        check_node_state("src/engine/maintain/flush.rs", text),
+        [""; 0]
+    );
 }
 
 #[test]

@@ -59,6 +59,7 @@ fn side_effects_and_unsafe_stay_in_their_allowed_modules() {
     assert_none(&[
         each(".rs", confinement::check_pure),
         each(".rs", confinement::check_exclusive),
+        each(".rs", confinement::check_node_state),
         each(".rs", confinement::check_adapter),
         each(".rs", confinement::check_unsafe),
         each(".rs", confinement::check_select),

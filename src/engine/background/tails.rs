@@ -73,12 +73,12 @@ impl<F: FnOnce(Result<AttendOutcome>)> Drop for CompletionGuard<F> {
 impl Jobs {
     /// Resolves when a commit adds a dirty note. Cancel safe.
     pub(super) async fn dirtied(&self) {
-        self.shared.dirty.note_added().await;
+        self.shared.work_signals.dirty.note_added().await;
     }
 
     /// Takes the notes made since the last call.
     pub(super) fn take_dirty_notes(&self) -> BTreeMap<NamespaceId, DirtyNote> {
-        self.shared.dirty.take()
+        self.shared.work_signals.dirty.take()
     }
 
     /// All open namespaces, from memory.
@@ -101,7 +101,7 @@ impl Jobs {
         self.shared
             .past_views
             .expire(self.shared.clock.monotonic_ms());
-        self.shared.memory_indexes.release_unused();
+        self.shared.store_health.memory_indexes.release_unused();
         self.catalog.close_idle(idle_ms)
     }
 

@@ -110,6 +110,7 @@ impl Catalog {
                     admit_creation(name, next_record, true).await?;
                     let creation = self.create(name, next_record).boxed().await;
                     self.shared
+                        .store_health
                         .writable
                         .record_outcome(&creation, CREATION_RECORDS_BYTES);
                     if let Some(creation) = creation? {
@@ -234,6 +235,7 @@ impl Catalog {
     ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
         let lookup = self.resolve(name, work).await;
         self.shared
+            .store_health
             .unreadable_namespaces
             .record_outcome(name, &lookup);
         lookup

@@ -57,7 +57,7 @@ impl Admin {
     pub async fn evict(&self, name: &NamespaceName) -> Result<()> {
         let namespace = self.catalog.require(name).await?;
         self.shared.evict(name, &namespace.view());
-        self.shared.results.evict(namespace.id());
+        self.shared.query_state.results.evict(namespace.id());
         Ok(())
     }
 

@@ -12,7 +12,7 @@ impl Engine {
     #[boxed]
     pub async fn health(&self) -> Health {
         let probe = self.shared.bucket.get(path::STORE).await;
-        let write_error = self.shared.writable.fault(&self.shared).await;
+        let write_error = self.shared.store_health.writable.fault(&self.shared).await;
         let gauges = &self.shared.metrics.namespace;
         let wal = &self.shared.metrics.wal;
         let usages = self.census().inventory().usages;
@@ -32,8 +32,8 @@ impl Engine {
             anchor_failures: wal.anchor_failures_total.get(),
             unknown_outcomes: wal.unknown_outcomes_total.get(),
             divergence_alarms: wal.divergence_alarms_total.get(),
-            quarantined_objects: self.shared.quarantine.objects(),
-            unreadable_namespaces: self.shared.unreadable_namespaces.entries(),
+            quarantined_objects: self.shared.store_health.quarantine.objects(),
+            unreadable_namespaces: self.shared.store_health.unreadable_namespaces.entries(),
             models: models
                 .map(|(name, state)| (name.to_owned(), state))
                 .collect(),

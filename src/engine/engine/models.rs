@@ -52,6 +52,7 @@ impl Engine {
         }
         let memory = self
             .shared
+            .work_memory
             .growth
             .reserve(name, texts.memory_bytes())
             .await?;
@@ -108,6 +109,7 @@ impl Engine {
             .await?;
         let memory = self
             .shared
+            .work_memory
             .growth
             .reserve(&namespace.name, texts.memory_bytes())
             .await?;
@@ -133,7 +135,7 @@ impl Engine {
         request: &QueryRequest,
     ) -> Result<(Arc<Namespace>, QueryViews)> {
         // Opening a namespace, or an earlier state of it, is the work of a query.
-        let _permit = self.shared.admission.acquire(name).await?;
+        let _permit = self.shared.query_state.admission.acquire(name).await?;
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let views = self

@@ -61,7 +61,7 @@ impl Engine {
         };
         let response = async {
             let _permit = Span::child("admission")
-                .scope(self.shared.admission.acquire(name))
+                .scope(self.shared.query_state.admission.acquire(name))
                 .await?;
             // Include the cost of opening the namespace.
             let counter = RequestCounter::billed();

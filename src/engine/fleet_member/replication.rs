@@ -79,7 +79,7 @@ impl Follower {
                 .collect(),
             limited_names: fleet.report_limited_names(),
             warm_names: fleet.warm_names.lock().clone(),
-            utilization: SAMPLE_WEIGHT * shared.admission.utilization()
+            utilization: SAMPLE_WEIGHT * shared.query_state.admission.utilization()
                 + (1.0 - SAMPLE_WEIGHT) * earlier_report.utilization,
             stats: ReplicationStats {
                 lag_ms,

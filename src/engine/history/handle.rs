@@ -238,7 +238,7 @@ impl History {
         since_point: Option<&Point>,
         limit: usize,
     ) -> Result<Versions> {
-        let _permit = self.shared.admission.acquire(name).await?;
+        let _permit = self.shared.query_state.admission.acquire(name).await?;
         let namespace = self.catalog.open_live(name).await?;
         let run = || super::versions(&namespace, id, since_point, limit);
         self.shared

@@ -214,7 +214,11 @@ async fn store_tag(
         snapshot.seq,
     );
     let bytes = COLUMN_BYTES * view.schema.attributes.len() as u64;
-    let memory = namespace.shared.growth.try_reserve(&namespace.name, bytes);
+    let memory = namespace
+        .shared
+        .work_memory
+        .growth
+        .try_reserve(&namespace.name, bytes);
     let memory =
         memory.map_err(|error| error.within("the tags of the table, one for each snapshot"))?;
     let snapshot = store_snapshot(namespace, &view, snapshot.manifest, options).await?;

@@ -101,6 +101,7 @@ fn commit_cost_bytes(schema: &NamespaceSchema, bytes: usize) -> usize {
 async fn reserve_memory(namespace: &Arc<Namespace>) -> Result<Permit> {
     namespace
         .shared
+        .work_memory
         .bulk
         .share(&format!("namespace {}", namespace.name), NAMESPACE_EIGHTHS)
         .reserve_clamped(4 * COMMIT_BYTES_MAX as u64)

@@ -243,6 +243,7 @@ where
         let group;
         (group, files) = files.split_at(fitting_files.count().max(1));
         let _memory = shared
+            .work_memory
             .bulk
             .reserve_clamped(group.iter().map(|file| file.bytes).sum())
             .await?;

@@ -111,7 +111,7 @@ async fn collect_step(namespace: &Arc<Namespace>) -> bool {
     let shutdown = &namespace.shared.shutdown;
     let report = tokio::select! {
         biased;
-        permit = namespace.shared.collections.acquire() => match permit {
+        permit = namespace.shared.job_permits.collections.acquire() => match permit {
             Ok(_permit) => collect(namespace, false).await,
             Err(_) => return false,
         },

@@ -94,7 +94,7 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
     let build_result = tokio::select! {
         biased;
         // One at a time on a node: each takes a few times a segment's memory.
-        permit = namespace.shared.index_builds.acquire() => match permit {
+        permit = namespace.shared.job_permits.index_builds.acquire() => match permit {
             Ok(_permit) => build_indexes(namespace).await,
             Err(_) => return false,
         },

@@ -56,7 +56,7 @@ pub(crate) async fn rebuild_if_corrupt(namespace: &Arc<Namespace>, index: &str) 
         build_due_indexes(namespace, BuildReason::Repair).await?;
         return Ok(is_index_dropped);
     }
-    let permit = namespace.shared.index_builds.acquire().await;
+    let permit = namespace.shared.job_permits.index_builds.acquire().await;
     let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
     for attempt in 0..REBUILD_TRIES_MAX {
         if attempt > 0 {

@@ -62,6 +62,7 @@ impl LogGuard<'_> {
             .await;
         namespace
             .shared
+            .store_health
             .writable
             .record_outcome(&append_status, body.len());
         let attempt = match append_status {

@@ -60,6 +60,6 @@ impl Namespace {
             since_ms: i64::try_from(now).unwrap_or(i64::MAX),
             flushed: flushed_seq,
         };
-        self.shared.dirty.add(self.id(), note);
+        self.shared.work_signals.dirty.add(self.id(), note);
     }
 }

@@ -216,6 +216,7 @@ impl Namespace {
         if let Some(slot) = slot {
             let outcome: Result<()> = Err(error.duplicate());
             self.shared
+                .store_health
                 .unreadable_namespaces
                 .record_outcome(&self.name, &outcome);
             let mut unreadable_slot = self.unreadable_slot.lock();
@@ -240,6 +241,7 @@ impl Namespace {
             _ => {
                 if unreadable_slot.take().is_some() {
                     self.shared
+                        .store_health
                         .unreadable_namespaces
                         .record_outcome(&self.name, &Ok(()));
                 }

@@ -174,7 +174,7 @@ impl Namespace {
         if !self.shared.models.is_empty()
             && embeddings.any(|(_, embedding)| embedding.backfill.is_some())
         {
-            self.shared.backfills_due.notify_one();
+            self.shared.work_signals.backfills_due.notify_one();
         }
     }
 

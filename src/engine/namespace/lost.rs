@@ -33,7 +33,10 @@ impl Namespace {
     /// state references is lost. Errors: as `refresh`. Cancel safe.
     #[boxed]
     pub(crate) async fn diagnose_missing(&self, error: Error) -> Result<MissingObject> {
-        self.shared.memory_indexes.record_damage(&error);
+        self.shared
+            .store_health
+            .memory_indexes
+            .record_damage(&error);
         let newest_view = self.refresh().await?;
         Ok(classify_missing(error, &newest_view))
     }

@@ -185,7 +185,11 @@ impl Namespace {
         let is_held = |view: &Arc<View>| {
             snapshot.is_none_or(|snapshot| {
                 view.state.slot_of(snapshot.manifest).is_some()
-                    && !self.shared.memory_indexes.has_suspect(&view.state)
+                    && !self
+                        .shared
+                        .store_health
+                        .memory_indexes
+                        .has_suspect(&view.state)
             })
         };
         if let Some(view) = self
@@ -221,7 +225,7 @@ impl Namespace {
         newest_view: Arc<View>,
     ) -> Result<Arc<View>> {
         let mut state = self.snapshot_state(snapshot).await?;
-        if !self.shared.memory_indexes.has_suspect(&state) {
+        if !self.shared.store_health.memory_indexes.has_suspect(&state) {
             return Ok(self.past_view(&Log::flushed(Arc::new(state)), &newest_view));
         }
         // If the request times out, the next one finds the result.

@@ -35,12 +35,13 @@ pub(super) async fn run_view(
         return Err(not_found(&namespace.name));
     }
     let key = shared
+        .query_state
         .results
         .key(namespace.id(), request)
         .filter(|_| skipped_segments.is_empty());
     if let Some(response) = key
         .as_ref()
-        .and_then(|key| shared.results.get(key, request, view, cutoffs))
+        .and_then(|key| shared.query_state.results.get(key, request, view, cutoffs))
     {
         if response.next.is_some() {
             namespace.cache_past_view(view);
@@ -134,7 +135,10 @@ pub(super) async fn run_view(
         next_since: None,
     };
     if let Some(key) = key {
-        shared.results.put(key, request, view, period, &response);
+        shared
+            .query_state
+            .results
+            .put(key, request, view, period, &response);
     }
     Ok(response)
 }

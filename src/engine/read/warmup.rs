@@ -40,7 +40,7 @@ pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue, repo
         let (tasks, namespace) = (&namespace.shared.tasks, Arc::clone(namespace));
         tasks.spawn(async move {
             let shared = &namespace.shared;
-            let _permit = shared.warmup_passes.acquire().await;
+            let _permit = shared.query_state.warmup_passes.acquire().await;
             evict_replaced_codes(&namespace);
             let outcome = tokio::select! {
                 biased;

@@ -325,7 +325,7 @@ async fn compaction_waits_for_the_end_of_a_load_and_load_memory_is_freed() {
             .expect("valid rows");
     }
     assert_eq!(
-        engine.shared.bulk.free_bytes(),
+        engine.shared.work_memory.bulk.free_bytes(),
         0,
         "one run fills while one is written"
     );
@@ -334,7 +334,7 @@ async fn compaction_waits_for_the_end_of_a_load_and_load_memory_is_freed() {
     assert_eq!(
         (
             view(&engine).await.segments.len(),
-            engine.shared.bulk.free_bytes()
+            engine.shared.work_memory.bulk.free_bytes()
         ),
         (20, 192 << 10)
     );
@@ -373,7 +373,7 @@ async fn slow_load_falls_back_to_the_log() {
         ),
         (240, 20)
     );
-    assert_eq!(engine.shared.bulk.free_bytes(), 192 << 10);
+    assert_eq!(engine.shared.work_memory.bulk.free_bytes(), 192 << 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -389,5 +389,5 @@ async fn stalled_load_commits_its_rows_and_frees_its_memory() {
         load.idle(sleep_ms(pause_ms)).await.expect("a commit");
         assert_eq!(rows(&engine).await.len(), visible);
     }
-    assert_eq!(engine.shared.bulk.free_bytes(), 192 << 10);
+    assert_eq!(engine.shared.work_memory.bulk.free_bytes(), 192 << 10);
 }

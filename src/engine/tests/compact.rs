@@ -476,7 +476,7 @@ async fn compaction_builds_new_indexes_and_omits_dropped_attributes() {
         let year = old.schema.get("year").expect("it is there").id;
         assert!(old.state.segments.iter().all(|one| one.unindexed == [year]));
         // Block index builds.
-        let turn = engine.shared.index_builds.acquire().await;
+        let turn = engine.shared.job_permits.index_builds.acquire().await;
         let change = years((!dropped).then_some(true));
         engine
             .update_schema(&name(), change)

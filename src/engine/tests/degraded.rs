@@ -124,7 +124,7 @@ async fn query_of_a_corrupt_segment_fails_unless_degraded_results_are_allowed() 
             let bytes = harm(&bucket, &key, how).await;
             let engine = engine_on(Arc::clone(&bucket), 7);
             // Block index rebuilds.
-            let _turn = engine.shared.index_builds.acquire().await;
+            let _turn = engine.shared.job_permits.index_builds.acquire().await;
             let refused = engine.query_one(&name(), all()).await;
             let may_be_whole = key.ends_with(".parquet") && matches!(how, Harm::End);
             if may_be_whole && let Ok(reply) = &refused {
@@ -172,7 +172,7 @@ async fn query_with_all_segments_damaged_answers_from_the_tail() {
         harm(&bucket, &key, Harm::Gone).await;
     }
     let engine = engine_on(bucket, 7);
-    let _turn = engine.shared.index_builds.acquire().await;
+    let _turn = engine.shared.job_permits.index_builds.acquire().await;
     let reply = engine
         .query_one(&name(), may_lack())
         .await
@@ -197,7 +197,7 @@ async fn flush_of_a_namespace_with_a_damaged_segment_fails_and_loses_nothing() {
     let key = &keys(&bucket, ".idx").await[1];
     let bytes = harm(&bucket, key, Harm::Flipped).await;
     let engine = engine_on(Arc::clone(&bucket), 7);
-    let _turn = engine.shared.index_builds.acquire().await;
+    let _turn = engine.shared.job_permits.index_builds.acquire().await;
     let reply = engine
         .query_one(&name(), may_lack())
         .await

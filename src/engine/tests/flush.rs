@@ -404,7 +404,7 @@ async fn failing_flush_backs_off_and_appends_no_slots() {
     };
     let engine = Engine::new(world, options);
     // Block index rebuilds.
-    let _turn = engine.shared.index_builds.acquire().await;
+    let _turn = engine.shared.job_permits.index_builds.acquire().await;
     engine
         .write(&name(), upsert([(1, 10)]), None)
         .await

@@ -113,8 +113,8 @@ async fn attribute_made_filterable_is_indexed_automatically_with_the_same_result
     assert_eq!(lacking(&other).await, 3);
     // While the build permit is held, queries scan the documents.
     let turns = (
-        engine.shared.index_builds.acquire().await,
-        other.shared.index_builds.acquire().await,
+        engine.shared.job_permits.index_builds.acquire().await,
+        other.shared.job_permits.index_builds.acquire().await,
     );
     make_filterable(&engine).await;
     let before = answers(&engine).await;
@@ -189,7 +189,7 @@ async fn index_build_with_a_fault_at_each_create_completes_with_the_same_results
     let bucket = memory();
     let (first, _) = engine_at(&bucket, 1);
     library(&first).await;
-    let held = first.shared.index_builds.acquire().await;
+    let held = first.shared.job_permits.index_builds.acquire().await;
     make_filterable(&first).await;
     let expected = answers(&first).await;
     drop(held);
@@ -381,7 +381,7 @@ async fn unindexed_scan_over_the_row_limit_is_refused_until_the_index_is_built()
         write(&engine, batch).await;
         flush(&engine).await;
     }
-    let turn = engine.shared.index_builds.acquire().await;
+    let turn = engine.shared.job_permits.index_builds.acquire().await;
     make_filterable(&engine).await;
     let by_filter = || delete_matches(from(4).filter.expect("a filter"), true);
     let few = |query| Query { limit: 3, ..query };

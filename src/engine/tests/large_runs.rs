@@ -90,7 +90,7 @@ async fn long_load_writes_segments_up_to_the_merge_target_and_the_memory() {
         let sizes = finish(load).await;
         assert_eq!(sizes[..2], [1, 1], "a short load stays small");
         assert_eq!(sizes.iter().max(), Some(&expected), "{sizes:?}");
-        assert_eq!(engine.shared.bulk.free_bytes(), budget_bytes);
+        assert_eq!(engine.shared.work_memory.bulk.free_bytes(), budget_bytes);
         assert_has_batches(&engine_on(bucket, 2), 40).await;
     }
 }
@@ -98,7 +98,11 @@ async fn long_load_writes_segments_up_to_the_merge_target_and_the_memory() {
 #[tokio::test(start_paused = true)]
 async fn load_writes_small_segments_while_other_work_holds_the_memory() {
     let (engine, _) = loader(memory(), options());
-    let other_work = engine.shared.bulk.try_reserve(BULK_BYTES - (256 << 10), 0);
+    let other_work = engine
+        .shared
+        .work_memory
+        .bulk
+        .try_reserve(BULK_BYTES - (256 << 10), 0);
     let mut load = BulkLoad::new(engine.writer(), &name());
     send(&mut load, 0..10).await;
     drop(other_work.expect("free memory"));

@@ -548,7 +548,7 @@ async fn query_without_a_permit_is_refused_by_the_node_or_namespace_limit() {
         let engine = Engine::new(world, options);
         let held = held_by
             .iter()
-            .map(|name| engine.shared.admission.acquire(name));
+            .map(|name| engine.shared.query_state.admission.acquire(name));
         let _held = try_join_all(held).await.expect("free turns");
         let error = engine.query_one(&name(), all()).await.expect_err("refused");
         assert_eq!(error.kind(), expected, "{error}");

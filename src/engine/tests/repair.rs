@@ -220,11 +220,11 @@ async fn corrupt_index_section_gives_no_wrong_result_and_is_rebuilt_automaticall
             }
         }
         let (engine, _) = engine_at(&bucket, 3);
-        let turn = engine.shared.index_builds.acquire().await;
+        let turn = engine.shared.job_permits.index_builds.acquire().await;
         let case = format!("`{section}` at {at}");
         let may_fail = section == "footer" || at < SUM_BLOCK_BYTES as u64;
         let said = answers(&engine).await;
-        let met = engine.shared.quarantine.objects() > 0;
+        let met = engine.shared.store_health.quarantine.objects() > 0;
         for (said, expected) in said.iter().zip(&expected) {
             match said {
                 Ok(said) => assert!(said == expected, "{case}"),
@@ -260,7 +260,7 @@ async fn corrupt_index_section_gives_no_wrong_result_and_is_rebuilt_automaticall
         write(&next, batch(0..20)).await;
         if met {
             flush(&next).await;
-            assert_eq!(next.shared.quarantine.objects(), 0, "{case}");
+            assert_eq!(next.shared.store_health.quarantine.objects(), 0, "{case}");
         }
         next.finish().await;
         engine.finish().await;
@@ -354,7 +354,11 @@ async fn rebuild_of_an_index_with_corrupt_documents_backs_off_and_appends_no_slo
     assert!((3.0..20.0).contains(&failures), "{failures}");
     assert_eq!(count_of(&*bucket, "/wal/").await, slots);
     assert_eq!(count_of(&*bucket, ".idx").await, 2);
-    assert_eq!(engine.shared.quarantine.objects(), 2, "both are told");
+    assert_eq!(
+        engine.shared.store_health.quarantine.objects(),
+        2,
+        "both are told"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -371,7 +375,7 @@ async fn index_is_not_rebuilt_after_transient_corruption() {
     )
     .await;
     let (engine, _) = engine_at(&bucket, 3);
-    let turn = engine.shared.index_builds.acquire().await;
+    let turn = engine.shared.job_permits.index_builds.acquire().await;
     engine.query_one(&name(), all()).await.expect_err("damaged");
     bucket.put(&key, whole).await.expect("a put");
     let slots = count_of(&*bucket, "/wal/").await;

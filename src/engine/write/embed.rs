@@ -189,6 +189,7 @@ pub(crate) fn bind_draft(
     let (now, format_level) = (shared.clock.now(), shared.options.format_level);
     if !is_needed(Some(schema), batch) {
         let _memory = shared
+            .work_memory
             .growth
             .try_reserve(name, added_bytes(schema, batch))?;
         return bind::bind(schema, batch, now, format_level);
@@ -196,6 +197,7 @@ pub(crate) fn bind_draft(
     let batch = identify_models(&shared.models, schema, batch.clone())?;
     let plan = EmbeddingPlan::new(schema, &batch, now)?;
     let _memory = shared
+        .work_memory
         .growth
         .try_reserve(name, added_bytes(&plan.schema, &batch))?;
     bind::bind(schema, &plan.draft(batch), now, format_level)

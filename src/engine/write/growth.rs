@@ -33,7 +33,11 @@ pub(crate) async fn reserve(
         .compute
         .run_sized(batch.bytes as u64, measure)
         .await?;
-    shared.growth.reserve(name, COLUMN_COPIES * bytes).await
+    shared
+        .work_memory
+        .growth
+        .reserve(name, COLUMN_COPIES * bytes)
+        .await
 }
 
 /// The bytes of a write's columns that its request does not hold. Pure.

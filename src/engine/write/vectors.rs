@@ -35,13 +35,13 @@ impl PaidVectors {
         if held_memory.bytes() >= bytes {
             return Ok(held_memory);
         }
-        if let Ok(memory) = shared.growth.try_reserve(name, bytes) {
+        if let Ok(memory) = shared.work_memory.growth.try_reserve(name, bytes) {
             return Ok(memory);
         }
         // Two loads that each held some memory could wait for each other.
         drop(held_memory);
         self.clear();
-        shared.growth.reserve(name, bytes).await
+        shared.work_memory.growth.reserve(name, bytes).await
     }
 
     pub(crate) fn clear(&self) {

@@ -77,7 +77,7 @@ impl Jobs {
             }
             let is_due = async {
                 sleep_ms(SEARCH_INTERVAL_MS).await;
-                self.shared.backfills_due.notified().await;
+                self.shared.work_signals.backfills_due.notified().await;
             };
             if jobs.is_empty() {
                 is_due.await;

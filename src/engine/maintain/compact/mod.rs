@@ -145,7 +145,7 @@ async fn compaction_step(namespace: &Arc<Namespace>) -> bool {
     let outcome = tokio::select! {
         biased;
         // One at a time on a node: each takes a few times a whole segment's memory.
-        permit = namespace.shared.compactions.acquire() => match permit {
+        permit = namespace.shared.job_permits.compactions.acquire() => match permit {
             Ok(_permit) => compact_next(namespace, scope).await,
             Err(_) => return false,
         },
@@ -242,7 +242,7 @@ async fn run_manual(
             break;
         };
         let outcome = {
-            let permit = namespace.shared.compactions.acquire().await;
+            let permit = namespace.shared.job_permits.compactions.acquire().await;
             let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
             compact_next(namespace, scope).await
         };

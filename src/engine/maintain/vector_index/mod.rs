@@ -202,7 +202,7 @@ async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<b
         BuildReason::Repair => Shutdown::new(),
     };
     // One at a time on a node: each takes the configured memory.
-    let permit = shared.vector_index_builds.acquire().await.ok();
+    let permit = shared.job_permits.vector_index_builds.acquire().await.ok();
     let Some(_permit) = permit.filter(|_| !stop.is_triggered()) else {
         return Err(Error::unavailable("the server is shutting down"));
     };

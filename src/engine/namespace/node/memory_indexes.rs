@@ -126,7 +126,7 @@ impl NodeState {
     where
         F: Future<Output = Result<T>> + Send,
     {
-        let (indexes, mut retries) = (&self.memory_indexes, 0);
+        let (indexes, mut retries) = (&self.store_health.memory_indexes, 0);
         loop {
             let n_suspects_added = indexes.n_suspects_added.load(Ordering::Acquire);
             let error = match Box::pin(attempt()).await {
@@ -150,14 +150,16 @@ impl NodeState {
     /// Replaces the damaged index files of a snapshot's state. The result is only for reading. Errors: `Unavailable`.
     pub(crate) async fn replace_damaged_indexes(self: &Arc<Self>, state: &mut State) -> Result<()> {
         // One build at a time on a node, as each takes a few times a segment's memory.
-        let permit = self.index_builds.acquire().await;
+        let permit = self.job_permits.index_builds.acquire().await;
         let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
         for segment in &mut state.segments {
-            if !self.memory_indexes.is_suspect(segment) {
+            if !self.store_health.memory_indexes.is_suspect(segment) {
                 continue;
             }
             match self.replacement(segment, &state.schema).await {
-                Ok(Some(index)) => *segment = self.memory_indexes.attach(segment, index),
+                Ok(Some(index)) => {
+                    *segment = self.store_health.memory_indexes.attach(segment, index)
+                }
                 Ok(None) => {}
                 // The documents are unreadable too, which only the reads of this segment have to report.
                 Err(error)
@@ -178,7 +180,7 @@ impl NodeState {
         segment: &Arc<Segment>,
         schema: &Arc<NamespaceSchema>,
     ) -> Result<Option<Arc<MemoryIndex>>> {
-        let (indexes, original_path) = (&self.memory_indexes, &segment.index.path);
+        let (indexes, original_path) = (&self.store_health.memory_indexes, &segment.index.path);
         let existing_index =
             indexes.find(|index| index.original_path == *original_path && index.schema == *schema);
         if existing_index.is_some() {

@@ -91,7 +91,7 @@ pub struct World {
     pub metrics: Arc<Metrics>,
 }
 
-/// State shared by all namespaces of an engine.
+/// State shared by all namespaces of an engine. The last five parts are each for a few layers, which `tests/tidy/confinement.rs` lists.
 #[derive(Debug, ThreadSafe)]
 pub(crate) struct NodeState {
     pub(crate) bucket: Arc<dyn Bucket>,
@@ -100,61 +100,85 @@ pub(crate) struct NodeState {
     pub(crate) compute: Arc<ComputePool>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) models: Models,
-    /// Signals that an open namespace may have a backfill that nobody here works on.
-    pub(crate) backfills_due: Notify,
     pub(crate) tasks: Tasks,
     /// The other servers, once this node has joined them.
     pub(crate) fleet: OnceLock<Arc<Fleet>>,
-    pub(crate) writable: WriteHealth,
-    /// Dirty namespaces to announce to other nodes.
-    pub(crate) dirty: DirtyNotes,
-    pub(crate) quarantine: Quarantine,
-    pub(crate) unreadable_namespaces: UnreadableNamespaces,
     pub(crate) options: EngineOptions,
-    /// Memory for the runs of bulk loads, and for copies, merges and undos.
-    pub(crate) bulk: MemoryBudget,
-    /// Memory for what requests grow into.
-    pub(crate) growth: GrowthBudget,
-    /// Query permits.
-    pub(crate) admission: Admission,
     pub(crate) quotas: NodeQuotas,
     pub(crate) ledger: Arc<Ledger>,
     /// Historical views kept for pagination.
     pub(crate) past_views: PastViews,
-    /// Replacements for the damaged index files of snapshots.
-    pub(crate) memory_indexes: Arc<MemoryIndexes>,
-    /// The node-wide index build permit.
-    pub(crate) index_builds: Semaphore,
-    /// The node-wide permit to build a vector index.
-    pub(crate) vector_index_builds: Semaphore,
-    /// The node-wide merge permit.
-    pub(crate) compactions: Semaphore,
-    /// The node-wide garbage collection permit.
-    pub(crate) collections: Semaphore,
+    /// Blocks of segments.
+    pub(crate) cache: Arc<BlockCache>,
+    /// Triggered when the node drains. No background work starts after that.
+    pub(crate) shutdown: Shutdown,
+    pub(crate) query_state: QueryState,
+    pub(crate) job_permits: JobPermits,
+    pub(crate) work_memory: WorkMemory,
+    pub(crate) store_health: StoreHealth,
+    pub(crate) work_signals: WorkSignals,
+}
+
+/// The state that the queries of a node share.
+#[derive(Debug)]
+pub(crate) struct QueryState {
+    pub(crate) admission: Admission,
+    /// Responses to recent queries.
+    pub(crate) results: ResultCache,
     /// The sampler that selects searches for recall measurement.
     pub(crate) recall_sample: Arc<RecallSample>,
     /// Measured recall by segment.
     pub(crate) recall_floor: Arc<RecallFloor>,
-    /// Cache warm-up passes.
     pub(crate) warmup_passes: WarmupPasses,
-    /// Blocks of segments.
-    pub(crate) cache: Arc<BlockCache>,
-    /// Responses to recent queries.
-    pub(crate) results: ResultCache,
-    /// Triggered when the node drains. No background work starts after that.
-    pub(crate) shutdown: Shutdown,
+}
+
+/// A single permit for each kind of job, so that a node runs one of a kind at a time.
+#[derive(Debug)]
+pub(crate) struct JobPermits {
+    pub(crate) index_builds: Semaphore,
+    pub(crate) vector_index_builds: Semaphore,
+    pub(crate) compactions: Semaphore,
+    pub(crate) collections: Semaphore,
+}
+
+/// The memory that requests reserve for their work.
+#[derive(Debug)]
+pub(crate) struct WorkMemory {
+    /// For the runs of bulk loads, and for copies, merges and undos.
+    pub(crate) bulk: MemoryBudget,
+    /// For what requests grow into.
+    pub(crate) growth: GrowthBudget,
+}
+
+/// The faults that a node has met in its store.
+#[derive(Debug, Default)]
+pub(crate) struct StoreHealth {
+    pub(crate) writable: WriteHealth,
+    pub(crate) quarantine: Quarantine,
+    pub(crate) unreadable_namespaces: UnreadableNamespaces,
+    /// Replacements for the damaged index files of snapshots.
+    pub(crate) memory_indexes: Arc<MemoryIndexes>,
+}
+
+/// The work that open namespaces report to the background loops.
+#[derive(Debug, Default)]
+pub(crate) struct WorkSignals {
+    /// Dirty namespaces to announce to other nodes.
+    pub(crate) dirty: DirtyNotes,
+    /// Signals that an open namespace may have a backfill that nobody here works on.
+    pub(crate) backfills_due: Notify,
 }
 
 impl NodeState {
     pub(crate) fn new(world: World, options: EngineOptions) -> Self {
         let ledger = Arc::<Ledger>::default();
-        let memory_indexes = Arc::<MemoryIndexes>::default();
+        let store_health = StoreHealth::default();
         let bucket: Arc<dyn Bucket> = Arc::new(MemoryIndexLayer {
             wrapped_bucket: Arc::new(LedgerLayer {
                 wrapped_bucket: world.bucket,
                 ledger: Arc::clone(&ledger),
             }),
-            indexes: Arc::clone(&memory_indexes),
+            indexes: Arc::clone(&store_health.memory_indexes),
         });
         let cache_metrics = world.metrics.cache.clone();
         let model_context = ModelContext {
@@ -166,7 +190,6 @@ impl NodeState {
         };
         Self {
             models: Models::new(&options.models, model_context),
-            backfills_due: Notify::new(),
             bucket: Arc::clone(&bucket),
             clock: world.clock,
             entropy: world.entropy,
@@ -174,11 +197,13 @@ impl NodeState {
             metrics: world.metrics,
             tasks: Tasks::default(),
             fleet: OnceLock::new(),
-            writable: WriteHealth::default(),
-            dirty: DirtyNotes::default(),
-            quarantine: Quarantine::default(),
-            unreadable_namespaces: UnreadableNamespaces::default(),
-            results: ResultCache::new(options.result_cache_bytes, cache_metrics.clone()),
+            query_state: QueryState {
+                admission: Admission::new(&options),
+                results: ResultCache::new(options.result_cache_bytes, cache_metrics.clone()),
+                recall_sample: Arc::default(),
+                recall_floor: Arc::default(),
+                warmup_passes: WarmupPasses::default(),
+            },
             cache: Arc::new(BlockCache::new(
                 Arc::clone(&bucket),
                 world.disk,
@@ -186,20 +211,21 @@ impl NodeState {
                 cache_metrics,
             )),
             shutdown: Shutdown::new(),
-            bulk: MemoryBudget::new("bulk loads", options.bulk_bytes, BULK_MEMORY_WAIT_MS),
-            growth: GrowthBudget::new(options.growth_bytes),
-            admission: Admission::new(&options),
             quotas: NodeQuotas::default(),
             ledger,
-            memory_indexes,
-            index_builds: Semaphore::new(1),
             past_views: PastViews::new(options.node_tail_bytes / PAST_VIEWS_BUDGET_DIVISOR),
-            vector_index_builds: Semaphore::new(1),
-            compactions: Semaphore::new(1),
-            collections: Semaphore::new(1),
-            recall_sample: Arc::default(),
-            warmup_passes: WarmupPasses::default(),
-            recall_floor: Arc::default(),
+            job_permits: JobPermits {
+                index_builds: Semaphore::new(1),
+                vector_index_builds: Semaphore::new(1),
+                compactions: Semaphore::new(1),
+                collections: Semaphore::new(1),
+            },
+            work_memory: WorkMemory {
+                bulk: MemoryBudget::new("bulk loads", options.bulk_bytes, BULK_MEMORY_WAIT_MS),
+                growth: GrowthBudget::new(options.growth_bytes),
+            },
+            store_health,
+            work_signals: WorkSignals::default(),
             options,
         }
     }

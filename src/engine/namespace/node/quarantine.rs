@@ -112,8 +112,10 @@ impl NodeState {
         let Some(object) = error.object() else {
             return;
         };
-        let Some(is_newly_quarantined) =
-            self.quarantine.try_mark(object, self.clock.monotonic_ms())
+        let Some(is_newly_quarantined) = self
+            .store_health
+            .quarantine
+            .try_mark(object, self.clock.monotonic_ms())
         else {
             return;
         };
@@ -122,6 +124,7 @@ impl NodeState {
         }
         let node = Id16(
             *self
+                .store_health
                 .quarantine
                 .node
                 .get_or_init(|| self.entropy.next_u128()),
@@ -160,7 +163,9 @@ impl NodeState {
             Ok(CreateOutcome::Unknown(error)) | Err(error) => error,
         };
         let now_ms = self.clock.monotonic_ms();
-        self.quarantine.schedule_retry(&marker.object, now_ms);
+        self.store_health
+            .quarantine
+            .schedule_retry(&marker.object, now_ms);
         tracing::warn!(object_key = %key, error = %error, "quarantine marker was not written");
     }
 

@@ -149,7 +149,7 @@ impl NodeState {
         let shards = shards.filter(|shards| !shards.is_local());
         let now_ms = self.clock.monotonic_ms();
         let capacity_bytes = self.cache.room_bytes();
-        let (pass, is_new) = self.warmup_passes.find_or_begin(
+        let (pass, is_new) = self.query_state.warmup_passes.find_or_begin(
             name,
             &view,
             shards.as_deref(),
@@ -184,7 +184,11 @@ impl NodeState {
                 .vector_index_files()
                 .for_each(|file| self.cache.evict(file));
         }
-        self.warmup_passes.passes_by_name.lock().remove(name);
+        self.query_state
+            .warmup_passes
+            .passes_by_name
+            .lock()
+            .remove(name);
     }
 
     async fn run_pass(
@@ -193,7 +197,7 @@ impl NodeState {
         shards: Option<&Shards>,
         pass: &WarmupPass,
     ) -> Result<()> {
-        let _permit = self.warmup_passes.acquire().await;
+        let _permit = self.query_state.warmup_passes.acquire().await;
         let plan = WarmupPlan::new(view, shards, &self.cache).await?;
         pass.bytes_total.store(plan.bytes(), Ordering::Relaxed);
         plan.load(&pass.bytes_ready).await

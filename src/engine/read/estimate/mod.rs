@@ -140,10 +140,12 @@ pub(crate) async fn estimate(
         })
     };
     let cold = replay(true);
-    let repetition =
-        shared
-            .results
-            .repetition(namespace.id(), request, &view, namespace.cutoffs(&view));
+    let repetition = shared.query_state.results.repetition(
+        namespace.id(),
+        request,
+        &view,
+        namespace.cutoffs(&view),
+    );
     let cached_cost = match repetition {
         Repetition::New => replay(false).cost,
         Repetition::SameSegments | Repetition::SameResult => StoreCost::default(),

@@ -28,7 +28,7 @@ pub(in crate::read) fn sample_recall(
     if shared.shutdown.is_triggered() || source.miss_rate > DEFAULT_MISS_RATE {
         return;
     }
-    let Some(permit) = shared.recall_sample.permit(source.live_bytes()) else {
+    let Some(permit) = shared.query_state.recall_sample.permit(source.live_bytes()) else {
         return;
     };
     let mut exact_query = BoundQuery {

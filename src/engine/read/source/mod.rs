@@ -100,7 +100,7 @@ impl Source {
             cache: Arc::clone(&shared.cache),
             plan: None,
             miss_rate: DEFAULT_MISS_RATE,
-            recall_floor: Arc::clone(&shared.recall_floor),
+            recall_floor: Arc::clone(&shared.query_state.recall_floor),
             unreadable: Arc::default(),
             warmup: Arc::default(),
             texts: None,

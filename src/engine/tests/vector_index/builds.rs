@@ -117,7 +117,7 @@ async fn vector_index_build_below_level_11_with_little_memory_splits_into_severa
         assert!(!is_merged || indexes[0].leaves.len() > 1, "{indexes:?}");
         let cold_engine = server(&bucket, 2, options());
         assert_matches_exact(&cold_engine, &format!("merged: {is_merged}")).await;
-        assert_eq!(cold_engine.shared.quarantine.objects(), 0);
+        assert_eq!(cold_engine.shared.store_health.quarantine.objects(), 0);
     }
 }
 

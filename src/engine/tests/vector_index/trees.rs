@@ -235,7 +235,7 @@ async fn tree_is_shared_by_a_branch_restored_by_a_snapshot_and_listed_once() {
         );
         assert_matches_exact_in(&cold_engine, &namespace, &everything(), K as u64, "kept").await;
     }
-    assert_eq!(cold_engine.shared.quarantine.objects(), 0);
+    assert_eq!(cold_engine.shared.store_health.quarantine.objects(), 0);
 }
 
 #[tokio::test(start_paused = true)]

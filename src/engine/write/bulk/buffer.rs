@@ -184,7 +184,7 @@ impl RunBuffer {
 
     /// The size of a new run, and its memory. Only a small one waits for that.
     async fn reserve_run(&self) -> Option<(u64, Permit)> {
-        let budget = &self.shared.bulk;
+        let budget = &self.shared.work_memory.bulk;
         if let Some(n_bytes) = self.large_run_bytes()
             && let Ok(memory) = budget.try_reserve(RUN_MEMORY_FACTOR * n_bytes, 0)
         {

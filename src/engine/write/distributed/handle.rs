@@ -41,6 +41,7 @@ impl DistributedLoads {
         // The sample is only bound, so its columns exist once.
         let _memory = self
             .shared
+            .work_memory
             .growth
             .reserve(name, growth::added_bytes(&schema, &sample))
             .await?;

@@ -56,7 +56,7 @@ pub(crate) async fn run_task_for_peer(
     task: &TreeTask,
 ) -> Result<TaskOutput> {
     let shared = &namespace.shared;
-    let permit = shared.vector_index_builds.try_acquire().ok();
+    let permit = shared.job_permits.vector_index_builds.try_acquire().ok();
     let _permit = permit
         .filter(|_| shared.options.compaction.enabled)
         .ok_or_else(|| Error::unavailable("this server takes no build now"))?;
