@@ -8,7 +8,7 @@ from pathlib import Path
 
 from vectors.remote import PROGRAMS
 
-from . import shards, soak, writes
+from . import shards, soak, status, writes
 
 
 def main() -> None:
@@ -16,6 +16,7 @@ def main() -> None:
     parser.add_argument("server", help="the release binary")
     runs = parser.add_subparsers(dest="run", required=True)
     runs.add_parser("writes", help="one namespace through one server and through three")
+    runs.add_parser("status", help="the CPU of servers that only keep and report their status")
     runs.add_parser("queries", help="random queries, sharded and not").add_argument("--count", type=int, default=10_000)
     caches = runs.add_parser("caches", help="three small caches beside one large one")
     caches.add_argument("folder", type=Path, help="a set of vectors")
@@ -30,6 +31,8 @@ def main() -> None:
     match given.run:
         case "writes":
             writes.measure(given.server)
+        case "status":
+            status.measure(given.server)
         case "queries":
             shards.compare_queries(given.server, given.count)
         case "caches":
