@@ -17,7 +17,7 @@ from vectors.arguments import names, pair
 from vectors.processes import Build
 from vectors.report import table
 
-from . import cold, goals, peers, tail, warm, writing
+from . import cold, goals, peers, tail, turns, warm, writing
 from .bench import Bench
 from .kept import kept
 from .queries import KINDS, Workload
@@ -43,6 +43,7 @@ def parse() -> argparse.Namespace:
         "--keep", metavar="FOLDER", type=Path, help="keeps the store and the peers' indexes there, or uses those it has"
     )
     add("--store", metavar="NAME", default="elacsym", help="tells the kept stores of several binaries apart")
+    add("--against", metavar="SERVER", help="another binary, which takes turns with this one on a copy of its store")
     add("--reload", action="store_true", help="loads Elacsym again, even if its store is kept")
     add("--set", metavar="KEY=VALUE", type=pair, action="append", default=[], help="a setting for every server")
     add("--queries", type=int, default=300, help="of each kind, in a warm state (%(default)s)")
@@ -62,7 +63,8 @@ def parse() -> argparse.Namespace:
     used = {peers.PEER_OF.get(kind) for kind in given.kinds if "warm" in given.states}
     given.peers = [name for name in given.peers if name in used]
     # Checked now, since a run may reach the part that needs them only after an hour.
-    programs = [given.server, *(remote.PROGRAMS if cold.HISTORIES.keys() & given.states else ())]
+    programs = [given.server, given.against or given.server]
+    programs += remote.PROGRAMS if cold.HISTORIES.keys() & given.states else ()
     missing = [name for name in programs if not shutil.which(name)]
     missing += [name for name in given.peers if not importlib.util.find_spec(peers.PEERS[name].package)]
     missing += [str(given.folder / name) for name in FILES if not (given.folder / name).exists()]
@@ -97,6 +99,8 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
         with contextlib.ExitStack() as stack:
             opened = {name: stack.enter_context(peers.opened(name, folder / name)) for name in given.peers}
             yield warm.measure(bench, opened)
+    if given.against:
+        yield turns.beside_build(bench, given.against)
     if "tail" in given.states:
         yield tail.measure(bench)
     if "writing" in given.states:
