@@ -123,6 +123,17 @@ pub fn live_share(segment: &Segment, rows: u64) -> u64 {
     rows.saturating_mul(segment.live_rows()) / segment.rows.max(1)
 }
 
+/// Whether the rows that are due to be appended to an index mostly replace its own. `segments` include all that it covers.
+pub fn is_being_replaced(index: &VectorIndex, segments: &[Arc<Segment>]) -> bool {
+    let live_rows = |segment: &Arc<Segment>| {
+        let mut indexes = segment.vector_indexes.iter();
+        let indexed = indexes.find(|indexed| indexed.index.key() == index.key());
+        indexed.map_or(0, |indexed| live_share(segment, indexed.rows))
+    };
+    let lost_rows = (index.live_rows).saturating_sub(segments.iter().map(live_rows).sum());
+    2 * APPEND_RATIO * lost_rows > index.live_rows
+}
+
 /// Finds an index whose attribute is gone, or that is worn and too small to be built again.
 pub fn pick_obsolete(state: &State, min_rows: u64) -> Option<&Arc<VectorIndex>> {
     state.vector_indexes().into_iter().find(|index| {

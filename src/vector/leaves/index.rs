@@ -13,6 +13,9 @@ use crate::types::DistanceMetric;
 
 /// The codes that a typical search must scan for its index to count as unselective. A shorter scan is cheap in any case.
 const UNSELECTIVE_CODES_MIN: usize = 40_000;
+/// The probes of a slow index: more than this many, and than so many times the root of its leaves.
+const SLOW_PROBES_MIN: usize = 200;
+const SLOW_PROBES_FACTOR: usize = 2;
 
 /// A leaf index.
 #[derive(Debug, Clone)]
@@ -76,6 +79,12 @@ impl LeafIndex {
         let n_probes = self.typical_probes(stop::CALIBRATED_K as f64, DEFAULT_MISS_RATE);
         let n_codes = self.blocks() as usize * BLOCK_ROWS * n_probes / self.leaves();
         n_codes >= UNSELECTIVE_CODES_MIN.max(self.rows() as usize / 2)
+    }
+
+    /// Whether a typical search probes several times the leaves that it does among embeddings, about the root of their number.
+    pub fn is_slow(&self) -> bool {
+        let n_probes = self.typical_probes(stop::CALIBRATED_K as f64, DEFAULT_MISS_RATE);
+        n_probes > SLOW_PROBES_MIN.max(SLOW_PROBES_FACTOR * self.leaves().isqrt())
     }
 
     pub(super) fn patience(&self, miss_rate: f64) -> f32 {

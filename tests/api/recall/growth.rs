@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use elacsym::runtime::SeededEntropy;
 use elacsym::store::Bucket;
 use elacsym::store::object::ObjectBucket;
-use elacsym::types::{DistanceMetric, NamespaceName};
+use elacsym::types::{DistanceMetric, Entropy, NamespaceName};
 use serde_json::{Value, json};
 
+use super::base64;
 use super::corpus::{Corpus, TOPICS};
 use crate::cold::server;
 use crate::rig::{QUERY, Rig};
@@ -186,5 +188,39 @@ async fn first_query_reads_a_vector_index_only_if_its_filter_turns_out_wide_enou
         let answer = first_query(query, filter).await;
         let reads_the_same = answer["performance"]["store_bytes"] == bytes_with_index;
         assert_eq!(reads_the_same, *filter == narrow, "{filter}");
+    }
+}
+
+#[tokio::test]
+async fn slow_index_is_trained_again_if_its_rows_are_replaced_and_appended_to_if_they_stay() {
+    const BATCH_ROWS: u64 = 800;
+    // Without structure, the vectors of more dimensions need several times the probes.
+    for (dims, is_slow) in [(192, true), (8, false)] {
+        let rig = Rig::with(|options| {
+            options.compaction.enabled = false;
+            options.vector_index.min_rows = 500;
+        });
+        let row = |id: u64| {
+            let random = SeededEntropy::new(id);
+            let vector = (0..dims).map(|_| (random.next_u128() % 2_001) as f32 - 1_000.0);
+            json!({"id": id, "vector": base64(&Vec::from_iter(vector))})
+        };
+        let (name, mut counts) = (NamespaceName::parse("t").expect("a name"), Vec::new());
+        for ids in [0..64_000, 64_000..68_000, 0..4_000] {
+            for start in ids.step_by(BATCH_ROWS as usize) {
+                let rows = Vec::from_iter((start..start + BATCH_ROWS).map(row));
+                rig.write(json!({"upsert_rows": rows, "distance_metric": "cosine_distance"}))
+                    .await;
+            }
+            rig.post("flush").await;
+            rig.engine.compact(&name, false).await.expect("a build");
+            let builds = &rig.metrics.index_build;
+            counts.push((
+                builds.seconds.get_sample_count(),
+                builds.appends_total.get(),
+            ));
+        }
+        let n_appends = if is_slow { 1 } else { 2 };
+        assert_eq!(counts, [(1, 0), (2, 1), (3, n_appends)], "{dims}");
     }
 }

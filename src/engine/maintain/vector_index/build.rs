@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use super::files::{IndexFiles, WrittenIndex, discarded_error};
-use super::members::{Member, Numbers, count_vectors, first_numbers};
+use super::members::{Member, Numbers, base_reader, count_vectors, first_numbers};
 use super::tree::write_tree;
 use super::whole::write_whole;
 use crate::boxed;
 use crate::error::Result;
 use crate::lsm::tree_build::BuildInput;
 use crate::lsm::vector_index::{BuiltVectorIndex, IndexMember};
-use crate::lsm::vector_policy::{IndexJob, live_share};
+use crate::lsm::vector_policy::{IndexJob, is_being_replaced, live_share};
 use crate::lsm::{Entry, RowNumbers, Segment, State, TreeFiles, VectorIndex};
 use crate::maintain::commit::commit_claimed;
 use crate::namespace::{Namespace, View};
 use crate::runtime::shutdown::Shutdown;
+use crate::segment::VectorIndexReader;
 use crate::types::{AttributeType, NamespaceSchema, WalSeq};
 
 /// The work of a build.
@@ -95,6 +96,9 @@ pub(super) async fn build(
     mut input: BuildInput,
     mut files: IndexFiles<'_>,
 ) -> Result<(BuiltVectorIndex, BuildWork)> {
+    if is_base_outdated(namespace, &input).await {
+        input.base = None;
+    }
     let members = Member::open_all(namespace, &input, 0..input.segments.len()).await?;
     let written = match partition_rows(namespace, &input, &members) {
         Some(partition_rows) => {
@@ -104,6 +108,17 @@ pub(super) async fn build(
         None => write_whole(namespace, &input, &members, &mut files).await?,
     };
     describe(namespace, &input, &members, written, files).await
+}
+
+/// Whether the base is slow, perhaps only because of rows that are being replaced. An append would keep its calibration for good.
+async fn is_base_outdated(namespace: &Namespace, input: &BuildInput) -> bool {
+    let is_replaced = |base: &VectorIndexReader| is_being_replaced(base.index(), &input.segments);
+    let Some(base) = base_reader(namespace, input).filter(is_replaced) else {
+        return false;
+    };
+    // The append meets the same error, and works around it.
+    let leaves = base.open().await.ok().and_then(|base| base.leaves);
+    leaves.is_some_and(|leaves| leaves.directory().is_slow())
 }
 
 /// Uploads the row maps of a written index, and returns its metadata.
