@@ -1,7 +1,7 @@
 """Runs a fixed workload, and fails if a figure exceeds its baseline in budgets.json by more than its tolerance.
 
 Counts of requests and bytes are the same on every machine. CPU is relative to compressing the same text with zlib in
-the same run, and needs a release build.
+the same run, and needs a release build. So is the time of the quickest request, which shows a wait that costs no CPU.
 """
 
 import argparse
@@ -10,8 +10,10 @@ import re
 import sys
 import tempfile
 import time
+import timeit
 import zlib
 from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,9 +24,10 @@ from vectors.server import ADMIN, NAMESPACE, Server, encoded
 
 BASELINE = Path(__file__).with_suffix(".json")
 # Background reads may overtake those of a query, and processors differ in more than speed.
-TOLERANCES = {"counts": 1.25, "cpu": 2.0}
+TOLERANCES = {"counts": 1.25, "cpu": 2.0, "time": 2.0}
 SETTINGS = {"metrics.census": "false"}
 N_ROWS = 10_000
+N_REPEATS = 200
 Row = Mapping[str, Any]
 Figures = Iterator[tuple[str, float]]
 
@@ -86,29 +89,46 @@ def measure_counts(binary: str, store: str, rows: list[Row]) -> Figures:
                 yield f"write of {size}, {unit}", end - start
 
 
-def measure_cpu(binary: str, store: str, rows: list[Row]) -> Figures:
-    text = " ".join(row["text"] for row in rows[:100]).encode()
-    cases = [(f"warm {name}", "/query", query) for name, query in make_queries(rows[0]).items()]
-    cases += [(f"write of {size}", "", json.dumps({"upsert_rows": rows[:size]})) for size in (1, 10, 100)]
+def make_requests(rows: list[Row]) -> list[tuple[str, str, str]]:
+    """Returns the name, path and body of each timed request."""
+    requests = [(f"warm {name}", "/query", query) for name, query in make_queries(rows[0]).items()]
+    return requests + [(f"write of {size}", "", json.dumps({"upsert_rows": rows[:size]})) for size in (1, 10, 100)]
 
+
+def yardstick_seconds(rows: list[Row]) -> float:
+    text = " ".join(row["text"] for row in rows[:100]).encode()
+    start = time.process_time()
+    for _ in range(N_REPEATS):
+        zlib.compress(text)
+    return (time.process_time() - start) / N_REPEATS
+
+
+def measure_cpu(binary: str, store: str, rows: list[Row]) -> Figures:
     def relative_cpu(server: Server, path: str, body: str) -> float:
-        server_start = server.cpu_seconds()
-        for _ in range(200):
+        start = server.cpu_seconds()
+        for _ in range(N_REPEATS):
             server.client.exchange("POST", NAMESPACE + path, body)
-        seconds, start = server.cpu_seconds() - server_start, time.process_time()
-        for _ in range(200):
-            zlib.compress(text)
-        return seconds / (time.process_time() - start)
+        return (server.cpu_seconds() - start) / N_REPEATS / yardstick_seconds(rows)
 
     with Server(binary, store, SETTINGS) as server:
-        for name, path, body in cases:
+        for name, path, body in make_requests(rows):
             yield f"{name}, CPU", round(sorted(relative_cpu(server, path, body) for _ in range(5))[2], 3)
+
+
+def measure_time(binary: str, rows: list[Row]) -> Figures:
+    # In memory, since disks differ far more than processors.
+    with Server(binary, "memory://", SETTINGS) as server:
+        load(server, rows)
+        for name, path, body in make_requests(rows):
+            request = partial(server.client.exchange, "POST", NAMESPACE + path, body)
+            seconds = min(timeit.repeat(request, number=1, repeat=N_REPEATS))
+            yield f"{name}, time", round(seconds / yardstick_seconds(rows), 3)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("server")
-    parser.add_argument("--counts", action="store_true", help="leave out the CPU")
+    parser.add_argument("--counts", action="store_true", help="leave out CPU and time")
     parser.add_argument("--save", action="store_true", help="make this run the baseline")
     arguments, rows = parser.parse_args(), make_rows()
     with tempfile.TemporaryDirectory() as store:
@@ -117,6 +137,7 @@ def main() -> None:
         measured = {"counts": dict(measure_counts(arguments.server, store, rows))}
         if not arguments.counts:
             measured["cpu"] = dict(measure_cpu(arguments.server, store, rows))
+            measured["time"] = dict(measure_time(arguments.server, rows))
     baseline = json.loads(BASELINE.read_text())
     if arguments.save:
         baseline |= measured
