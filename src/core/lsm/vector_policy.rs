@@ -123,7 +123,7 @@ pub fn live_share(segment: &Segment, rows: u64) -> u64 {
     rows.saturating_mul(segment.live_rows()) / segment.rows.max(1)
 }
 
-/// Whether the rows that are due to be appended to an index mostly replace its own. `segments` include all that it covers.
+/// Whether an index has lost over half as many rows as start an append, by replacement or deletion. `segments` include all that it covers.
 pub fn is_being_replaced(index: &VectorIndex, segments: &[Arc<Segment>]) -> bool {
     let live_rows = |segment: &Arc<Segment>| {
         let mut indexes = segment.vector_indexes.iter();
