@@ -60,9 +60,17 @@ def test_sharded_queries_equal_those_of_one_server_under_keys_history_a_pause_an
     compare(60)
     root.post(f"{ADMIN}/snapshots", {"name": "before"})
     root.operate("compact")
+
+    def is_reranked_elsewhere():
+        root.post(f"{BOOKS}/query", {"rank_by": ["vector", "ANN", workload.vector(Random(2))], "limit": 100})
+        return calls([root], "rerank") > 0
+
+    # A compaction does not wait for the index that another server is building.
+    eventually(is_reranked_elsewhere, 120)
+    n_reranks = calls([root], "rerank")
     root.post(BOOKS, workload.write(random, random.sample(range(12_000), 300), 12_000))
     compare(100)
-    assert calls([root], "scan") > 50 and calls([root], "rerank") > 0
+    assert calls([root], "scan") > 50 and calls([root], "rerank") > n_reranks
     compare(30, as_of={"snapshot": "before"})
     root.post("/v2/namespaces/draft", {"branch_from_namespace": "books"})
     compare(30, path="/v2/namespaces/draft")
