@@ -10,7 +10,7 @@ use crate::namespace::Prefetch;
 use crate::segment::{CachedSegment, SegmentReader};
 use crate::store::cache::coalesce::{RequestLimits, coalesce};
 use crate::types::NamespaceSchema;
-use crate::types::limits::FILE_BLOCK_BYTES;
+use crate::types::limits::{CACHE_LARGE_FILE_BYTES, CACHE_LARGE_FILE_GAP_BYTES, FILE_BLOCK_BYTES};
 
 /// A step of a query that waits for the one before. Each with a request is a wave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -194,7 +194,15 @@ impl<'a> Trace<'a> {
         }
         absent_ranges.sort_unstable_by_key(|range| range.start);
         absent_ranges.dedup_by_key(|range| range.start);
-        for request in coalesce(&absent_ranges, RequestLimits::CACHE) {
+        let is_in_documents = matches!(reads.first(), Some((Region::Column(_), _)));
+        let mut limits = RequestLimits::CACHE;
+        if unit == Unit::Bytes
+            && is_in_documents
+            && self.reader.segment().parquet.bytes >= CACHE_LARGE_FILE_BYTES
+        {
+            limits.gap_bytes = CACHE_LARGE_FILE_GAP_BYTES;
+        }
+        for request in coalesce(&absent_ranges, limits) {
             self.count(
                 stage,
                 absent_ranges[request.end - 1]
