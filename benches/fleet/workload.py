@@ -73,7 +73,13 @@ def query(random: Random) -> tuple[str, Body]:
     totals: Body = {name: [name, "price"] for name in ("Sum", "Avg", "Min", "Max")}
     totals |= {"n": ["Count"], "shelves": ["Sum", "shelf"], "p": ["ApproxPercentile", "price", random.random()]}
     exact = {"rank_by": ["vector", "kNN", vector(random)], "filters": condition(random), **rows}
+    per_shelf = {"include_attributes": ["shelf"], "limit": {"total": 12, "per": {"attributes": ["shelf"], "limit": 1}}}
+    boost = {"rescore_by": ["Sum", [["Relevance"], ["Saturate", ["Attribute", "price"], {"midpoint": 2}]]]}
+    stage: Body = random.choice([per_shelf, boost, per_shelf | boost | {"min_score": 1.2}, {"max_distance": 0.2}])
     kinds: dict[str, Body] = {
+        "ANN with a stage": {"rank_by": ["vector", "ANN", vector(random)], **rows, **stage},
+        "kNN with a stage": exact | stage | {"diversity": random.choice([None, 0.4])},
+        "text with a stage": {"rank_by": text, **rows, **boost, **per_shelf},
         "ANN": {"rank_by": ["vector", "ANN", vector(random)], **rows},
         "kNN": exact,
         "text": {"rank_by": text, "offset": random.randrange(3), **rows},
@@ -116,10 +122,11 @@ def compare(random: Random, count: int, sharded: Post, alone: Post, recall: Reca
     for _ in range(count):
         kind, body = query(random)
         answers = [post(body) for post in (sharded, alone)]
-        if kind == "ANN":
+        if kind.startswith("ANN"):
             exact = {"filters": ["id", "Gte", 0], **body, "rank_by": ["vector", "kNN", body["rank_by"][2]]}
             truth = {row["id"] for row in alone(exact)["rows"]}
-            assert len(answers[0]["rows"]) == len(truth), body
+            has_threshold = body.keys() & {"min_score", "max_distance"}
+            assert has_threshold or len(answers[0]["rows"]) == len(truth), body
             recall.total += len(truth)
             recall.sharded += sum(row["id"] in truth for row in answers[0]["rows"])
             recall.alone += sum(row["id"] in truth for row in answers[1]["rows"])

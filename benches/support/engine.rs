@@ -49,6 +49,7 @@ pub(crate) fn nearest(vector: &[f32], count: usize) -> Query {
         },
         limit: count,
         per: None,
+        refinement: None,
         offset: 0,
         paging: Paging::Off,
         filter: None,

@@ -199,8 +199,10 @@ impl Corpus {
             json!({"id": id * self.id_step, "vector": self.vectors[id], "text": text, "year": year, "shop": shop, "price": price, "kind": format!("k{}", rng.below(8)), "words": words})
         };
         let rows: Vec<Value> = self.texts.iter().enumerate().map(row).collect();
+        // With this tokenizer, the dictionary of the real texts is small enough to be fetched with the footer. Without those bytes on
+        // both sides, the estimates for 50 rows of a sparse ranking are up to four times too high.
         let schema = json!({
-            "text": {"type": "string", "full_text_search": true}, "price": "float",
+            "text": {"type": "string", "full_text_search": {"tokenizer": "multilingual_v1"}}, "price": "float",
             "words": {"type": "{}f16", "sparse_knn": {"distance_metric": "dot_product"}},
         });
         for segment in rows.chunks(rows.len().div_ceil(n_segments)) {

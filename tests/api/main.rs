@@ -55,6 +55,7 @@ mod models;
 mod nested;
 mod openapi;
 mod places;
+mod ranking;
 mod recall;
 mod referee;
 mod refusing;

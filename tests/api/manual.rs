@@ -8,9 +8,11 @@ use tower::ServiceExt;
 use super::request;
 use super::rig::{Rig, includes};
 
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 13] = [
     "documents",
     "search",
+    "ranking",
+    "aliases",
     "estimates",
     "streams",
     "vecstore",

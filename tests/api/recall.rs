@@ -22,6 +22,8 @@ mod growth;
 mod mixture;
 mod tenants;
 
+pub(super) use self::filters::post_with_key;
+
 const QUERIES: usize = 60;
 const TOP_K: usize = 10;
 

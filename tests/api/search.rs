@@ -6,6 +6,7 @@ use super::relevance::{data, first_lines, lines};
 use super::rig::{QUERY, Rig, assert_includes, ids};
 use super::text::Rng;
 
+mod languages;
 mod order;
 mod spellings;
 mod synonyms;

@@ -258,7 +258,7 @@ async fn attribute_keeps_its_tokenizer_until_a_schema_update_names_another() {
     let told = ask(&app, "POST", "/v1/namespaces/t/schema", new).await;
     assert_eq!(
         told["y"]["full_text_search"]["tokenizer"],
-        "multilingual_v1"
+        "multilingual_v2"
     );
 }
 

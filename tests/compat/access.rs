@@ -1,8 +1,8 @@
 //! The values of the golden access log entry, checkpoint, creator's record and usage record.
 
 use elacsym::format::access::{
-    AccessChange, AccessCheckpoint, AccessEntry, ApiKey, CreatorRecord, NamespaceLimit,
-    Reservation, Role, TenantRecord, TenantStatus, closed_key, creator_prefix,
+    AccessChange, AccessCheckpoint, AccessEntry, AliasRecord, ApiKey, CreatorRecord,
+    NamespaceLimit, Reservation, Role, TenantRecord, TenantStatus, closed_key, creator_prefix,
 };
 use elacsym::format::path::retired;
 use elacsym::format::usage::{Usage, UsageRecord, delta_key};
@@ -89,6 +89,7 @@ pub(crate) fn checkpoint() -> AccessCheckpoint {
         seq: 7,
         keys: [Role::Admin, Role::Read, Role::Write].map(key).into(),
         tenants: statuses.map(tenant).into(),
+        aliases: Vec::new(),
     }
 }
 
@@ -107,6 +108,28 @@ pub(crate) fn checkpoint_with_tokens() -> AccessCheckpoint {
         seq: 8,
         keys: Vec::new(),
         tenants: vec![tenant_with_tokens(), tenant(TenantStatus::ReadOnly)],
+        aliases: Vec::new(),
+    }
+}
+
+fn alias() -> AliasRecord {
+    AliasRecord {
+        name: "acme".into(),
+        namespace: "acme-2".into(),
+    }
+}
+
+pub(crate) fn alias_entries() -> [AccessEntry; 2] {
+    [
+        entry("put_alias", AccessChange::PutAlias(alias())),
+        entry("delete_alias", AccessChange::RemoveAlias("acme".into())),
+    ]
+}
+
+pub(crate) fn checkpoint_with_aliases() -> AccessCheckpoint {
+    AccessCheckpoint {
+        aliases: vec![alias()],
+        ..checkpoint()
     }
 }
 

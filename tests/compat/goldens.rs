@@ -107,6 +107,21 @@ pub(crate) const GOLDENS: &[Golden] = &[
         |bytes| Ok(access::checkpoint_with_tokens() == decode("checkpoint-tokens", bytes)?),
     ),
     enveloped(
+        "access-put-alias",
+        || record::encode(&access::alias_entries()[0]),
+        |bytes| Ok(access::alias_entries()[0] == decode("access-put-alias", bytes)?),
+    ),
+    enveloped(
+        "access-remove-alias",
+        || record::encode(&access::alias_entries()[1]),
+        |bytes| Ok(access::alias_entries()[1] == decode("access-remove-alias", bytes)?),
+    ),
+    enveloped(
+        "checkpoint-aliases",
+        || record::encode(&access::checkpoint_with_aliases()),
+        |bytes| Ok(access::checkpoint_with_aliases() == decode("checkpoint-aliases", bytes)?),
+    ),
+    enveloped(
         "creator-max",
         || record::encode(&access::creator(NamespaceLimit::Max(10))),
         |bytes| Ok(access::creator(NamespaceLimit::Max(10)) == decode("creator-max", bytes)?),

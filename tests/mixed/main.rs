@@ -6,7 +6,7 @@
 //! the state afterwards, by a reference model that shares no code with the engine.
 //!
 //! Read `round.rs` first. `draw/` has the workload, `model/` the expected results, `judge.rs` the search for an order,
-//! `feeds.rs` the consumers of change feeds, `vectors.rs` the vector searches, `embeddings.rs` the models and their vectors,
+//! `feeds.rs` the consumers of change feeds, `vectors.rs` and `ranking.rs` the searches, `embeddings.rs` the models and their vectors,
 //! `loads.rs` the steps of distributed loads, and `audit.rs` the restores of every snapshot and backup.
 //!
 //! `ELACSYM_TEST_SEEDS`, `ELACSYM_TEST_SEED` and `ELACSYM_TEST_SIM` select seeds as in `tests/sim`.
@@ -20,6 +20,7 @@ mod judge;
 mod loads;
 mod model;
 mod observe;
+mod ranking;
 mod round;
 mod server;
 mod vectors;
@@ -65,7 +66,7 @@ const ROUND_MS: u64 = 1_200_000;
 const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 52] = [
+const EVENTS: [&str; 53] = [
     "embedding added",
     "embedding ended",
     "backfill paused or resumed",
@@ -118,6 +119,7 @@ const EVENTS: [&str; 52] = [
     "slow writes",
     "feed filtered by its consumer",
     "vector index searched",
+    "namespaces ranked together",
 ];
 
 /// A violation, or the failure of a request on a calm network.

@@ -168,6 +168,11 @@ impl Simulation {
                     .extend(labels.filter(|label| !label.starts_with("merge-")));
             }
         }
+        let namespaces = found
+            .namespaces
+            .iter()
+            .map(|(name, (documents, _))| (name.as_str(), documents));
+        self.rank_together(server, namespaces.collect()).await?;
         if scope.has_access {
             let audit = Request::get("/v1/admin/audit?page_size=100".to_owned());
             found.audit = texts(&server.expect(audit).await?["entries"], "target");

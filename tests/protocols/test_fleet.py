@@ -72,6 +72,8 @@ def test_sharded_queries_equal_those_of_one_server_under_keys_history_a_pause_an
     compare(100)
     assert calls([root], "scan") > 50 and calls([root], "rerank") > n_reranks
     compare(30, as_of={"snapshot": "before"})
+    root.post("/v2/namespaces/notes", workload.write(random, range(20_000, 20_300), 12_000))
+    compare(40, namespaces=["notes"], cursor=None)
     root.post("/v2/namespaces/draft", {"branch_from_namespace": "books"})
     compare(30, path="/v2/namespaces/draft")
     viewer = root.with_new_key("viewer", "read", filter="shelf < 5")

@@ -39,6 +39,7 @@ pub(crate) fn query(filter: Option<Filter>, consistency: Consistency) -> Query {
         rank_by: RankBy::Id,
         limit: 100,
         per: None,
+        refinement: None,
         offset: 0,
         paging: Paging::Off,
         filter,

@@ -1,4 +1,4 @@
-//! The keys and tenants after an entry of the access log. Pure.
+//! The keys, tenants and aliases after an entry of the access log. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -8,13 +8,15 @@ use subtle::ConstantTimeEq;
 
 use super::principal::{Grant, Pattern, Principal, parse_policy};
 use crate::error::{Error, Result};
-use crate::format::access::{AccessChange, AccessCheckpoint, ApiKey, TenantRecord, TenantStatus};
-use crate::types::Timestamp;
+use crate::format::access::{
+    AccessChange, AccessCheckpoint, AliasRecord, ApiKey, TenantRecord, TenantStatus,
+};
+use crate::types::{NamespaceName, Timestamp};
 
 /// Hex digits of a digest by which its key is looked up. The rest is compared in constant time.
 const LOOKUP_CHARS: usize = 32;
 
-/// The keys and tenants of a bucket.
+/// The keys, tenants and aliases of a bucket.
 #[derive(Debug, Default)]
 pub struct Directory {
     seq: u64,
@@ -23,6 +25,7 @@ pub struct Directory {
     /// Key names by the start of their digests.
     names: BTreeMap<String, String>,
     tenants: BTreeMap<String, TenantRecord>,
+    aliases: BTreeMap<String, NamespaceName>,
     pending_deletion: BTreeSet<String>,
     /// The number of tenants with a quota that servers divide.
     n_shared_quotas: usize,
@@ -41,7 +44,9 @@ impl From<AccessCheckpoint> for Directory {
         let mut directory = Self::default();
         let keys = checkpoint.keys.into_iter().map(AccessChange::PutKey);
         let tenants = checkpoint.tenants.into_iter().map(AccessChange::PutTenant);
+        let aliases = checkpoint.aliases.into_iter().map(AccessChange::PutAlias);
         keys.chain(tenants)
+            .chain(aliases)
             .for_each(|change| directory.apply(change));
         Self {
             seq: checkpoint.seq,
@@ -56,9 +61,9 @@ impl Directory {
         self.seq
     }
 
-    /// The number of keys and tenants.
+    /// The number of keys, tenants and aliases.
     pub(super) fn n_records(&self) -> usize {
-        self.keys.len() + self.tenants.len()
+        self.keys.len() + self.tenants.len() + self.aliases.len()
     }
 
     /// Applies the next entry.
@@ -84,6 +89,12 @@ impl Directory {
                 self.tenants.insert(tenant.id.clone(), tenant);
             }
             AccessChange::RemoveTenant(id) => self.remove_tenant(&id),
+            AccessChange::PutAlias(alias) => {
+                let target = NamespaceName::parse(&alias.namespace).ok();
+                self.aliases
+                    .extend(target.map(|target| (alias.name, target)));
+            }
+            AccessChange::RemoveAlias(name) => drop(self.aliases.remove(&name)),
         }
     }
 
@@ -108,6 +119,12 @@ impl Directory {
             seq: self.seq,
             keys: self.keys(None).cloned().collect(),
             tenants: self.tenants(None).cloned().collect(),
+            aliases: (self.aliases(None))
+                .map(|(name, target)| AliasRecord {
+                    name: name.to_owned(),
+                    namespace: target.to_string(),
+                })
+                .collect(),
         }
     }
 
@@ -155,6 +172,20 @@ impl Directory {
         self.tenants
             .range::<str, _>(range_after(after_name))
             .map(|(_, tenant)| tenant)
+    }
+
+    /// The namespace that an alias stands for.
+    pub fn alias(&self, name: &NamespaceName) -> Option<&NamespaceName> {
+        self.aliases.get(name.as_str())
+    }
+
+    /// The aliases that sort after `after_name`, with their namespaces.
+    pub fn aliases(
+        &self,
+        after_name: Option<&str>,
+    ) -> impl Iterator<Item = (&str, &NamespaceName)> {
+        let aliases = self.aliases.range::<str, _>(range_after(after_name));
+        aliases.map(|(name, target)| (name.as_str(), target))
     }
 
     /// The tenants that are marked for deletion.

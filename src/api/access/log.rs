@@ -17,9 +17,9 @@ use crate::format::access::{
 use crate::format::record;
 use crate::store::{Bucket, Ownership, create_once};
 use crate::types::lock::{Mutex, RwLock};
-use crate::types::{Clock, Entropy, Timestamp};
+use crate::types::{Clock, Entropy, NamespaceName, Timestamp};
 
-/// Keys and tenants of a bucket. Every server holds them all in memory.
+/// Keys, tenants and aliases of a bucket. Every server holds them all in memory.
 const RECORDS_MAX: usize = 1_000_000;
 /// Records that a checkpoint may rewrite for each entry since the last one.
 const CHECKPOINT_RECORDS_PER_ENTRY: usize = 64;
@@ -71,7 +71,7 @@ impl AccessLog {
     }
 
     /// Whether the directory was current within the last `age_ms`.
-    pub(super) fn is_fresh(&self, age_ms: u64) -> bool {
+    pub(crate) fn is_fresh(&self, age_ms: u64) -> bool {
         self.refreshed_at_ms
             .lock()
             .is_some_and(|at_ms| self.clock.monotonic_ms().saturating_sub(at_ms) <= age_ms)
@@ -259,11 +259,16 @@ fn check_capacity(directory: &Directory, change: &AccessChange) -> Result<()> {
     let adds_record = match change {
         AccessChange::PutKey(key) => directory.key(&key.name).is_none(),
         AccessChange::PutTenant(tenant) => directory.tenant(&tenant.id).is_none(),
-        AccessChange::RemoveKey(_) | AccessChange::RemoveTenant(_) => false,
+        AccessChange::PutAlias(alias) => {
+            NamespaceName::parse(&alias.name).is_ok_and(|name| directory.alias(&name).is_none())
+        }
+        AccessChange::RemoveKey(_)
+        | AccessChange::RemoveTenant(_)
+        | AccessChange::RemoveAlias(_) => false,
     };
     if adds_record && directory.n_records() >= RECORDS_MAX {
         Err(Error::invalid(format!(
-            "a bucket holds at most {RECORDS_MAX} keys and tenants: use tokens, or `quota.default_tier`"
+            "a bucket holds at most {RECORDS_MAX} keys, tenants and aliases: use tokens, or `quota.default_tier`"
         )))
     } else {
         Ok(())

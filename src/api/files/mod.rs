@@ -15,6 +15,7 @@ pub(crate) mod footer;
 pub(crate) mod ipc;
 pub mod json;
 pub(crate) mod json_path;
+pub mod language;
 pub(crate) mod numbers;
 pub(crate) mod pages;
 pub(crate) mod pandas;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use super::VECTOR_ATTRIBUTE;
 use super::declared::number_to_date;
+use super::language::{AnalysisChoice, TextSample};
 use super::{excerpt, table};
 use crate::rows::raw;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
-use crate::types::{
-    AttributeType, FullTextChange, ScalarType, Timestamp, VectorElement, limits, system,
-};
+use crate::types::embedding::EmbedChange;
+use crate::types::{AttributeType, Language, ScalarType, Timestamp, VectorElement, limits, system};
 
 /// Minimum length of an inferred vector. Shorter lists are more likely prices or coordinates.
 pub(super) const VECTOR_DIMS_MIN: usize = 8;
@@ -56,6 +56,7 @@ struct ValueStats {
     /// Numbers that are plausible dates.
     n_number_dates: usize,
     first_value: Option<RawValue>,
+    sample: TextSample,
 }
 
 /// The schema inferred from the first piece.
@@ -118,6 +119,17 @@ pub fn plan(
         schema: merged_schema,
         notes: Vec::new(),
     };
+    for (name, spec) in &mut plan.schema.attributes {
+        let is_embedded = matches!(spec.embed, Some(EmbedChange::Declare(_)));
+        if is_embedded && spec.full_text.is_none() && !existing_types.contains_key(name) {
+            let (stats, no_texts) = (stats_by_name.get(name.as_str()), TextSample::default());
+            // The default model knows English.
+            let sample = stats.map_or(&no_texts, |stats| &stats.sample);
+            let choice = sample.choose(Some(Language::English));
+            spec.full_text = Some(Some(choice.options()));
+            plan.notes.push(choice.note(name));
+        }
+    }
     for (name, stats) in stats_by_name {
         let text = AttributeSpec::plain(AttributeType::Scalar(ScalarType::String));
         // A table declares text columns as plain strings, which leaves their options open.
@@ -147,8 +159,7 @@ pub fn plan(
                 ));
             }
             if spec.full_text.is_some() {
-                plan.notes
-                    .push(format!("`{name}` is indexed for full-text search"));
+                plan.notes.push(stats.analysis().note(&name));
             }
             if spec.filterable == Some(false) {
                 plan.notes.push(format!(
@@ -218,6 +229,7 @@ impl ValueStats {
                     self.n_text_numbers += usize::from(table::number(text.trim()).is_some());
                 }
                 self.n_texts += 1;
+                self.sample.add(text);
                 self.n_searched += usize::from(is_searched(text));
                 self.max_text_bytes = self.max_text_bytes.max(text.len());
                 let mut words = text.split_whitespace();
@@ -314,6 +326,18 @@ impl ValueStats {
         u32::try_from(self.dims.filter(is_vector)?).ok()
     }
 
+    fn is_prose(&self) -> bool {
+        2 * self.n_sentences > self.n_values
+    }
+
+    /// Names and codes have no language.
+    fn analysis(&self) -> AnalysisChoice {
+        match self.is_prose() || self.sample.is_in_other_script() {
+            true => self.sample.choose(None),
+            false => AnalysisChoice::default(),
+        }
+    }
+
     /// The attribute's spec; `None` if default inference suffices. A declared string is indexed only if it is prose.
     fn spec(&self, n_documents: usize, is_declared: bool) -> Option<AttributeSpec> {
         if let Some(dims) = self
@@ -345,14 +369,14 @@ impl ValueStats {
             }
             _ => return None,
         };
-        let is_prose = 2 * self.n_sentences > self.n_values;
+        let is_prose = self.is_prose();
         let filterable_bytes_max = if is_prose {
             FILTERABLE_TEXT_BYTES_MAX
         } else {
             limits::FILTERABLE_VALUE_BYTES_MAX
         };
         (is_prose || (!is_declared && 2 * self.n_searched > self.n_values)).then(|| AttributeSpec {
-            full_text: Some(Some(FullTextChange::default())),
+            full_text: Some(Some(self.analysis().options())),
             filterable: Some(self.max_text_bytes <= filterable_bytes_max),
             ..AttributeSpec::plain(kind)
         })

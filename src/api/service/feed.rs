@@ -7,6 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 
 use super::Call;
 use super::action::Action;
+use super::queries::QueryPermits;
 use super::tenant::Tenant;
 use crate::engine::Progress;
 use crate::error::{Error, Result};
@@ -14,7 +15,6 @@ use crate::query::cursor::Cursor;
 use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
 use crate::query::request::{AsOf, Paging, Point, QueryRequest, Subquery};
 use crate::runtime::clock::within_ms;
-use crate::tenancy::QueryPermit;
 use crate::types::{DocId, WalSeq};
 
 /// Looks without news after which the position is sent again, so that proxies keep the connection.
@@ -30,7 +30,7 @@ pub type Feed = BoxStream<'static, Result<QueryResponse>>;
 struct Follower {
     tenant: Tenant,
     /// An open feed counts as a running query.
-    _permit: Option<QueryPermit>,
+    _permit: QueryPermits,
     request: QueryRequest,
     /// The position up to which all changes were sent.
     position: Option<AsOf>,

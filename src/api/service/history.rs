@@ -27,16 +27,16 @@ impl Tenant {
     /// Makes the namespace a branch of `source`. Needs [`Action::Write`], and [`Action::Inspect`] in the source.
     pub fn branch_from<'a>(&'a self, source: &'a NamespaceName) -> Call<'a, CopyReport> {
         self.perform(Action::Write, async move {
-            self.caller().authorize(Action::Inspect, source)?;
-            self.engine().history().branch(self.name(), source).await
+            let source = self.caller().find_source(source).await?;
+            self.engine().history().branch(self.name(), &source).await
         })
     }
 
     /// Starts a copy into the namespace. Needs [`Action::Write`]. The request's key, or else the caller's, needs
     /// [`Action::Inspect`] in the source, and must be an operator's for another bucket.
-    pub fn begin_copy(&self, copy: CopyRequest) -> Call<'_, Arc<Operation>> {
+    pub fn begin_copy(&self, mut copy: CopyRequest) -> Call<'_, Arc<Operation>> {
         self.perform(Action::Write, async move {
-            self.check_source(&copy).await?;
+            copy.source = self.find_copy_source(&copy).await?;
             self.begin(|engine, name| async move {
                 let report = engine
                     .history()
@@ -197,7 +197,7 @@ impl Tenant {
     /// Starts merging a branch into the namespace. Needs [`Action::Write`], and [`Action::Inspect`] in the branch.
     pub fn begin_merge(&self, mut merge: Merge) -> Call<'_, Arc<Operation>> {
         self.perform(Action::Write, async move {
-            self.caller().authorize(Action::Inspect, &merge.from)?;
+            merge.from = self.caller().find_source(&merge.from).await?;
             merge.author = self.author();
             self.begin(|engine, name| async move {
                 engine
@@ -247,7 +247,7 @@ impl Tenant {
         self.engine().operations().begin(self.name(), work.boxed())
     }
 
-    async fn check_source(&self, copy: &CopyRequest) -> Result<()> {
+    async fn find_copy_source(&self, copy: &CopyRequest) -> Result<NamespaceName> {
         let service = self.caller().service();
         let reader = match &copy.api_key {
             Some(key) => service
@@ -257,10 +257,11 @@ impl Tenant {
             None => self.caller().clone(),
         };
         if self.engine().history().is_own(&copy.location) {
-            return reader.authorize(Action::Inspect, &copy.source).map(drop);
+            return reader.find_source(&copy.source).await;
         }
         // Another URL may lead to this bucket, or to other tenants' backups.
         check_operator(reader.principal(), "a copy from another bucket")
+            .map(|()| copy.source.clone())
     }
 
     /// Other destinations than the default are opened with the server's credentials, so only operators choose them.

@@ -7,6 +7,7 @@
 
 mod action;
 mod admin;
+mod aliases;
 mod caller;
 mod distributed;
 mod embedded;

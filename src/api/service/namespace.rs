@@ -108,17 +108,26 @@ impl Tenant {
 
     /// Deletes the namespace, which can be undeleted for a while. Needs [`Action::Manage`].
     pub fn delete(&self) -> Call<'_, ()> {
-        self.perform(Action::Manage, self.engine().delete(self.name()))
+        self.perform(Action::Manage, async move {
+            self.refuse_alias("delete")?;
+            self.engine().delete(self.name()).await
+        })
     }
 
     /// Deletes the namespace permanently. Needs [`Action::Manage`].
     pub fn purge(&self) -> Call<'_, ()> {
-        self.perform(Action::Manage, self.engine().purge(self.name()))
+        self.perform(Action::Manage, async move {
+            self.refuse_alias("delete")?;
+            self.engine().purge(self.name()).await
+        })
     }
 
     /// Restores the most recently deleted namespace with this name. Needs [`Action::Manage`].
     pub fn undelete(&self) -> Call<'_, ()> {
-        self.perform(Action::Manage, self.engine().undelete(self.name()))
+        self.perform(Action::Manage, async move {
+            self.refuse_alias("undelete")?;
+            self.engine().undelete(self.name()).await
+        })
     }
 
     /// Finds an operation that this node has started. Needs [`Action::Inspect`].

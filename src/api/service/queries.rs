@@ -1,11 +1,13 @@
 //! The queries of a tenant, under its row policy and its quotas.
 
+use futures::future::try_join_all;
+
 use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::Estimate;
 use crate::error::{Code, Error, Result};
-use crate::query::embed::has_texts;
+use crate::query::embed::lacks_vectors;
 use crate::query::reply::{Coverage, QueryResponse, Row, SubqueryResult};
 use crate::query::request::{Query, QueryRequest};
 use crate::query::rerank::Rerank;
@@ -19,6 +21,13 @@ use crate::wire::query::export::{self, Export};
 
 /// Memory limit for parsing the query of an export.
 const EXPORT_QUERY_BYTES_MAX: u64 = 1 << 20;
+
+/// The claims of a running query on the quotas of its namespaces.
+#[derive(Debug)]
+pub(super) struct QueryPermits {
+    _own: Option<QueryPermit>,
+    _others: Vec<(Tenant, Option<QueryPermit>)>,
+}
 
 impl Tenant {
     /// Runs a request, as the library builds it or as a protocol parses it. Needs [`Action::Read`].
@@ -94,8 +103,9 @@ impl Tenant {
 
     /// Predicts the cost of a request. Needs [`Action::Inspect`].
     pub fn estimate(&self, request: &(impl Clone + Into<QueryRequest>)) -> Call<'_, Estimate> {
-        let request = request.clone().into();
+        let mut request = request.clone().into();
         self.perform(Action::Inspect, async move {
+            self.enter_others(&mut request, Action::Inspect).await?;
             self.engine().estimate(self.name(), &request).await
         })
     }
@@ -115,13 +125,61 @@ impl Tenant {
         })
     }
 
-    /// Checks the quotas of a query, which counts as running while the permit is held.
-    pub(super) async fn begin_query(
+    /// Checks the quotas of a query in each of its namespaces, where it counts as running while the permits are held.
+    pub(super) async fn begin_query(&self, request: &mut QueryRequest) -> Result<QueryPermits> {
+        let others = match request.other_namespaces.is_empty() {
+            true => Vec::new(),
+            false => Box::pin(self.begin_in_others(request)).await?,
+        };
+        self.check_query(request).await?;
+        Ok(QueryPermits {
+            _own: self.count_query()?,
+            _others: others,
+        })
+    }
+
+    async fn begin_in_others(
         &self,
         request: &mut QueryRequest,
-    ) -> Result<Option<QueryPermit>> {
-        self.check_query(request).await?;
-        self.count_query()
+    ) -> Result<Vec<(Tenant, Option<QueryPermit>)>> {
+        let mut permits = Vec::new();
+        for other in self.enter_others(request, Action::Read).await? {
+            let mut own_request = request.clone();
+            own_request.other_namespaces.push(self.name().clone());
+            other.check_query(&mut own_request).await?;
+            let permit = other.count_query()?;
+            permits.push((other, permit));
+        }
+        Ok(permits)
+    }
+
+    /// Admits a request to its other namespaces, once to each, and replaces the aliases among their names.
+    async fn enter_others(
+        &self,
+        request: &mut QueryRequest,
+        action: Action,
+    ) -> Result<Vec<Tenant>> {
+        let caller = self.caller();
+        let lookups = request
+            .other_namespaces
+            .iter()
+            .map(|name| caller.refresh_alias(name));
+        try_join_all(lookups).await?;
+        let mut others: Vec<Tenant> = Vec::new();
+        for name in &mut request.other_namespaces {
+            // The request's own alias must not stand for two namespaces, if it was switched meanwhile.
+            if self.alias() == Some(name) {
+                name.clone_from(self.name());
+            } else if let Some(target) = caller.resolve(name, action)? {
+                *name = target;
+            }
+            if name != self.name() && others.iter().all(|other| other.name() != name) {
+                let other = caller.admit(name.clone(), action)?;
+                name.clone_from(other.name());
+                others.push(other);
+            }
+        }
+        Ok(others)
     }
 
     /// Runs a request under the caller's policy, after `begin_query`.
@@ -139,7 +197,7 @@ impl Tenant {
         }
         request.policy = self.policy();
         let (engine, name) = (self.engine(), self.name());
-        let response = if rerank.is_some() || has_texts(request) {
+        let response = if rerank.is_some() || lacks_vectors(request) {
             let mut vectors = std::mem::take(&mut *self.query_vectors().lock());
             let response = engine
                 .query_with_models(name, request, rerank, &mut vectors)

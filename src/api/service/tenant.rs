@@ -12,6 +12,7 @@ use super::payload::{Body, Payload};
 use crate::ThreadSafe;
 use crate::engine::{Engine, with_creation_guard};
 use crate::error::Result;
+use crate::format::access::Role;
 use crate::query::embed::QueryVectors;
 use crate::runtime::CpuShare;
 use crate::tenancy::QueryPermit;
@@ -31,6 +32,8 @@ pub struct Tenant(Arc<Admission>);
 struct Admission {
     caller: Caller,
     name: NamespaceName,
+    /// The name in the request, if that is an alias.
+    alias: Option<NamespaceName>,
     action: Action,
     terms: Mutex<Terms>,
     share: CpuShare,
@@ -63,11 +66,20 @@ impl Drop for Admission {
 }
 
 impl Caller {
-    /// Admits one request to a namespace by role, status and rate, without reading the store.
+    /// Admits one request to a namespace by role, status and rate, without reading the store. An alias stands for the
+    /// namespace that this server last read for it.
     ///
     /// Errors: `PermissionDenied`; `QuotaExceeded` for the rate.
     pub fn admit(&self, name: NamespaceName, action: Action) -> Result<Tenant> {
+        let (name, alias) = match self.resolve(&name, action)? {
+            Some(target) => (target, Some(name)),
+            None => (name, None),
+        };
         let quotas = self.authorize(action, &name)?;
+        if let Some(alias) = alias.as_ref().filter(|_| action.role() == Role::Admin) {
+            let (alias, namespace, key) = (alias.as_str(), name.as_str(), self.name());
+            tracing::info!(target: "elacsym::audit", alias, namespace, key, "administrative call through an alias");
+        }
         self.take_token(&name, &quotas)?;
         // A scoped key shares the CPU as one tenant, over however many namespaces it spreads its load.
         let share_key = if self.principal().is_operator() {
@@ -79,6 +91,7 @@ impl Caller {
         Ok(Tenant(Arc::new(Admission {
             caller: self.clone(),
             name,
+            alias,
             action,
             terms: Mutex::new(Terms {
                 policy: self.principal().policy.clone(),
@@ -102,6 +115,10 @@ impl Tenant {
     /// The name of the namespace.
     pub fn name(&self) -> &NamespaceName {
         &self.0.name
+    }
+
+    pub(super) fn alias(&self) -> Option<&NamespaceName> {
+        self.0.alias.as_ref()
     }
 
     /// Like [`Caller::receive`], but charges decompression and parsing to the tenant's share of the CPU.
@@ -132,10 +149,13 @@ impl Tenant {
 
     /// Checks that the key and the status still allow a long request, which continues under the current policy and quotas.
     ///
-    /// Errors: `Unauthenticated`, `PermissionDenied`.
+    /// Errors: `Unauthenticated`, `PermissionDenied`; `Conflict` for a read whose alias was switched.
     pub(super) async fn confirm(&self, action: Action) -> Result<()> {
         let renewed_caller = self.caller().renew().await?;
         let quotas = renewed_caller.authorize(action, self.name())?;
+        if action == Action::Read {
+            self.confirm_alias()?;
+        }
         let mut terms = self.terms().lock();
         terms.policy.clone_from(&renewed_caller.principal().policy);
         terms.needs_recheck |= terms.quotas != quotas;

@@ -16,6 +16,7 @@ use crate::error::{ErrorKind, Result};
 use crate::format::access::TenantStatus;
 use crate::import::{ImportOptions, Upload};
 use crate::runtime::{MemoryBudget, Meter};
+use crate::tenancy::AliasChange;
 use crate::types::document::RawValue;
 use crate::types::embedding::{EmbedSpec, EmbeddingUpdate};
 use crate::types::{NamespaceName, NamespaceSchema};
@@ -136,6 +137,11 @@ fn cases() -> Vec<Case> {
     macro_rules! operator {
         ($method:ident $arguments:tt) => { case!(Operator, Nothing, Caller::operator, $method $arguments, |_| String::new()) };
     }
+    macro_rules! caller {
+        ($level:ident, $blocked_by:ident, $method:ident $arguments:tt) => {
+            case!($level, $blocked_by, |caller: &Caller| Ok::<_, crate::error::Error>(caller.clone()), $method $arguments, debug)
+        };
+    }
     fn page() -> Page { Page::parse(&Parameters::default()).expect("a page") }
     fn batch() -> Value { json!({"operations": [{"op": "delete", "id": 3}]}) }
     vec![
@@ -149,6 +155,10 @@ fn cases() -> Vec<Case> {
                 let mut feed = caller.admit(name("acme"), Action::Read)?.follow(request, None).await?;
                 Ok(debug(feed.next().await))
             }.boxed() },
+        caller!(Stranger, Nothing, aliases(page())),
+        caller!(Stranger, Nothing, alias(&name("live"))),
+        caller!(Admin, ReadOnly, put_alias(AliasChange { name: name("acme"), namespace: name("acme"), if_namespace: None })),
+        caller!(Admin, Nothing, delete_alias(&name("acme"))),
         tenant!(Restricted, Suspension, query(&mut all_rows().request), debug),
         tenant!(Restricted, Suspension, run_query(&mut all_rows()), debug),
         tenant!(Reader, Suspension, run_query(&mut QueryBody { disable_cache: true, ..all_rows() })),
@@ -359,7 +369,7 @@ fn access_matrix_covers_every_service_operation() {
         }
     }
     // These reach no data, or only lead to the others.
-    let exempt_methods = "admit author caller charge_response check_any_namespace encode_response encode_result name operator owner parse payload rate receive renew service share_operation";
+    let exempt_methods = "admit author caller charge_response check_any_namespace encode_response encode_result enter name operator owner parse payload rate receive renew service share_operation";
     let cases = cases();
     let covered_operations = cases
         .iter()

@@ -60,6 +60,7 @@ impl Tenancy {
         name: Option<&str>,
         quotas: Quotas,
     ) -> Result<TenantRecord> {
+        self.check_no_alias(id).await?;
         let exists = existing(self.engine.describe(id).await)?.is_some();
         let create = |directory: &Directory, now| {
             if exists || directory.tenant(id.as_str()).is_some() {
@@ -296,14 +297,18 @@ impl Tenancy {
         self.log.commit(actor_and_action, update).await
     }
 
-    /// Checks that this node may write a record. A server that could not read it would miss all later changes to keys.
     fn check_level(&self, tenant: &TenantRecord) -> Result<()> {
-        let (needed, level) = (tenant.level(), self.engine.format_level());
+        self.check_format_level("`max_tokens_per_hour`", tenant.level())
+    }
+
+    /// Checks that this node may write a record. A server that could not read it would miss all later changes to keys.
+    pub(super) fn check_format_level(&self, subject: &str, needed: u16) -> Result<()> {
+        let level = self.engine.format_level();
         if needed <= level.max(1) {
             return Ok(());
         }
         Err(Error::invalid(format!(
-            "`max_tokens_per_hour` needs `wal.format_level` {needed}, found {level}: raise it once all servers on this store are upgraded"
+            "{subject} needs `wal.format_level` {needed}, found {level}: raise it once all servers on this store are upgraded"
         )))
     }
 

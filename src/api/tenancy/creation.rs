@@ -36,13 +36,14 @@ pub struct KeyQuotas {
 impl Tenancy {
     /// Decides whether a principal may create a namespace, and counts it.
     ///
-    /// Errors: `PermissionDenied` for a closed name; `QuotaExceeded`; `Unavailable`; `Corrupted`. Cancel safe.
+    /// Errors: `PermissionDenied` for a closed name; `Conflict` for an alias; `QuotaExceeded`; `Unavailable`; `Corrupted`. Cancel safe.
     pub async fn admit_creation(
         &self,
         principal: &Principal,
         creation: Creation<'_>,
     ) -> Result<()> {
         let name = creation.name;
+        self.check_no_alias(name).await?;
         if principal.is_operator() {
             if creation.is_final && creation.record > 1 {
                 self.reopen(name).await?;

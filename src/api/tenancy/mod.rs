@@ -1,10 +1,11 @@
 //! Tenants: the status, quotas and usage of namespaces, and the background work that keeps them in step over all servers.
 //!
-//! Owns: rate and concurrency limits, limits on new namespaces, usage records, deferred deletion. The engine enforces the quotas of
+//! Owns: rate and concurrency limits, limits on new namespaces, aliases, usage records, deferred deletion. The engine enforces the quotas of
 //! size and tokens. Must not know: HTTP routes, status codes. Read [`Tenancy`] first, then `admission.rs`.
 
 mod admin;
 mod admission;
+mod aliases;
 mod cost;
 mod creation;
 mod creators;
@@ -34,6 +35,7 @@ pub use self::admin::{TenantStats, Totals, existing};
 pub use self::admission::{
     QueryPermit, check_batch, check_cost, check_result_count, check_results, check_status,
 };
+pub use self::aliases::{AliasChange, alias_not_found};
 pub(crate) use self::cost::{LARGE_LIMIT, relative_cost};
 pub use self::creation::KeyQuotas;
 pub use self::limiter::RateStatus;
@@ -43,7 +45,7 @@ pub use self::limiter::RateStatus;
 pub struct Tenancy {
     /// The authenticator.
     pub auth: Authenticator,
-    /// The log of keys and tenants.
+    /// The log of keys, tenants and aliases.
     pub log: Arc<AccessLog>,
     /// The tenants' shares of the CPU.
     pub fairness: Fairness,

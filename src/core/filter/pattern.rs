@@ -9,6 +9,7 @@ use super::glob;
 use crate::error::cancellation::checkpoint;
 use crate::text::Analyzer;
 use crate::types::filter::TermRange;
+use crate::types::tokens::Derivation;
 use crate::types::{Analysis, limits};
 
 /// The pattern language.
@@ -105,7 +106,8 @@ impl Pattern {
                 );
                 let mut has_matching_token = false;
                 Analyzer::new(analysis).each(text, |token| {
-                    has_matching_token |= RangeBounds::<str>::contains(&range, token.text);
+                    has_matching_token |= Derivation::of(token.text).is_none()
+                        && RangeBounds::<str>::contains(&range, token.text);
                     !has_matching_token
                 });
                 has_matching_token

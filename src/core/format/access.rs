@@ -1,4 +1,4 @@
-//! The access log: every change to API keys and tenants, in one sequence, and its checkpoints. Beside it, the records that decide
+//! The access log: every change to API keys, tenants and aliases, in one sequence, and its checkpoints. Beside it, the records that decide
 //! who may create a namespace.
 //!
 //! Format: `docs/format/access.md`.
@@ -154,7 +154,22 @@ impl TenantRecord {
     }
 }
 
-/// A change to the keys or tenants.
+/// A name that stands for a namespace.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AliasRecord {
+    /// The alias.
+    pub name: String,
+    /// The name of the namespace.
+    pub namespace: String,
+}
+
+impl AliasRecord {
+    /// The format level that a reader must know.
+    pub const LEVEL: u16 = 12;
+}
+
+/// A change to the keys, tenants or aliases.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccessChange {
@@ -166,6 +181,10 @@ pub enum AccessChange {
     PutTenant(TenantRecord),
     /// Removes the tenant with this id.
     RemoveTenant(String),
+    /// Adds or switches an alias.
+    PutAlias(AliasRecord),
+    /// Removes the alias of this name.
+    RemoveAlias(String),
 }
 
 /// An entry of the access log.
@@ -184,7 +203,7 @@ pub struct AccessEntry {
     pub change: AccessChange,
 }
 
-/// The keys and tenants after an entry.
+/// The keys, tenants and aliases after an entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccessCheckpoint {
@@ -194,6 +213,9 @@ pub struct AccessCheckpoint {
     pub keys: Vec<ApiKey>,
     /// The tenants, by id.
     pub tenants: Vec<TenantRecord>,
+    /// The aliases, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<AliasRecord>,
 }
 
 /// The limit on the namespaces that a key creates.
@@ -243,6 +265,7 @@ impl Record for AccessEntry {
     fn level(&self) -> u16 {
         match &self.change {
             AccessChange::PutTenant(tenant) => tenant.level(),
+            AccessChange::PutAlias(_) | AccessChange::RemoveAlias(_) => AliasRecord::LEVEL,
             _ => frame::LEVEL,
         }
     }
@@ -253,6 +276,7 @@ impl Record for AccessCheckpoint {
 
     fn level(&self) -> u16 {
         let levels = self.tenants.iter().map(TenantRecord::level);
-        levels.max().unwrap_or(frame::LEVEL)
+        let alias_level = self.aliases.first().map(|_| AliasRecord::LEVEL);
+        levels.chain(alias_level).max().unwrap_or(frame::LEVEL)
     }
 }

@@ -48,6 +48,22 @@ pub fn bind_vector(
     Ok((attribute.id, vector))
 }
 
+/// The dense vector that a name stands for, which may be that of its text, with its dimensions. Errors: `InvalidRequest`.
+pub(super) fn dense_vector<'a>(
+    schema: &'a NamespaceSchema,
+    name: &'a str,
+) -> Result<(&'a str, u32)> {
+    let target = schema.embedding_of(name).map_or(name, |(target, _)| target);
+    let attribute = schema.get(target).ok_or_else(|| not_found(name))?;
+    let dims = schema.dims_of(target).ok_or_else(|| {
+        Error::invalid(format!(
+            "attribute `{name}`: expected a vector, or a string with `embed` in the schema, found {}",
+            attribute.type_name()
+        ))
+    })?;
+    Ok((target, dims))
+}
+
 /// Builds the error hint on declaring a numeric list as a vector.
 fn vector_declaration_hint(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
     let declaration = format!("\"{name}\": {{\"type\": \"[{dims}]f32\", \"ann\": true}}");

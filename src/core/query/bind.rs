@@ -14,6 +14,7 @@ use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, Target};
 use crate::types::multi_vector::encoded_list;
 use crate::types::nesting::Container;
+use crate::types::nesting::is_below;
 use crate::types::{AttrId, DistanceMetric, NamespaceSchema, limits, system};
 
 /// The ranking of a bound query.
@@ -129,7 +130,7 @@ pub fn bind(query: &Query, schema: &NamespaceSchema) -> Result<BoundQuery> {
     })
 }
 
-fn check_limits(query: &Query) -> Result<()> {
+pub(super) fn check_limits(query: &Query) -> Result<()> {
     let max_limit = limits::QUERY_LIMIT_MAX;
     if !(1..=max_limit).contains(&query.limit) {
         return Err(Error::invalid(format!(
@@ -191,6 +192,9 @@ fn bind_rank(
     let order_by = match &query.rank_by {
         RankBy::Id => OrderBy::Keys(Vec::new()),
         RankBy::Order(keys) => OrderBy::Keys(order::bind_order(keys, schema)?),
+        RankBy::Score(expr) if expr.reads_relevance() => {
+            return Err(Error::invalid("`Relevance` belongs in `rescore_by`"));
+        }
         RankBy::Score(expr) => OrderBy::Score(BoundScore::bind(expr, schema, texts)?),
         RankBy::Vector {
             attribute,
@@ -201,8 +205,8 @@ fn bind_rank(
                 return Err(Error::invalid("`kNN` needs `filters`"));
             }
             if group_limit.is_some() {
-                return Err(Error::invalid(
-                    "`limit.per` needs an order by attributes or a score, not by a vector",
+                return Err(Error::internal(
+                    "the groups of a vector search need the ranking stage",
                 ));
             }
             if let Some(ranking) = LateInteraction::bind(query, schema)? {
@@ -224,13 +228,19 @@ fn bind_rank(
     ))))
 }
 
-fn bind_per(per: &LimitPer, query: &Query, schema: &NamespaceSchema) -> Result<BoundPer> {
+pub(super) fn bind_per(
+    per: &LimitPer,
+    query: &Query,
+    schema: &NamespaceSchema,
+) -> Result<BoundPer> {
     let bound = BoundPer::bind(per, schema)?;
     for name in &per.attributes {
         let is_returned = match &query.include {
             Include::Nothing => false,
             Include::Everything => true,
-            Include::Only(names) => names.contains(name),
+            Include::Only(names) => names
+                .iter()
+                .any(|path| path == name || is_below(name, path)),
             Include::Except(names) => !names.contains(name),
         };
         if !is_returned {

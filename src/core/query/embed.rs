@@ -125,17 +125,17 @@ impl Embed {
     }
 }
 
-/// Whether any query vector of a request is a text, or a search box asks for one.
-pub fn has_texts(request: &QueryRequest) -> bool {
-    let is_text = |vector: &VectorInput| vector.text().is_some();
+/// Whether any query vector of a request is a text or a list of rows, or a search box asks for one.
+pub fn lacks_vectors(request: &QueryRequest) -> bool {
+    let is_lacking = |vector: &VectorInput| !matches!(vector, VectorInput::Values(_));
     request.subqueries.iter().any(|subquery| match subquery.base() {
         _ if semantic::is_requested(subquery) => true,
         Subquery::Rows(query) => {
             let mut computations = query.compute.iter();
-            matches!(&query.rank_by, RankBy::Vector { vector, .. } if is_text(vector))
-                || computations.any(|(_, compute)| matches!(compute, Compute::VectorDist { vector, .. } if is_text(vector)))
+            matches!(&query.rank_by, RankBy::Vector { vector, .. } if is_lacking(vector))
+                || computations.any(|(_, compute)| matches!(compute, Compute::VectorDist { vector, .. } if is_lacking(vector)))
         }
-        Subquery::Recall(recall) => recall.rank_by.iter().any(|(_, vector)| is_text(vector)),
+        Subquery::Recall(recall) => recall.rank_by.iter().any(|(_, vector)| is_lacking(vector)),
         Subquery::Totals(_) | Subquery::Search(_) => false,
     })
 }

@@ -81,7 +81,9 @@ fn matches(score: &ScoreExpr) -> Result<Filter> {
             slop: 0,
         },
         ScoreExpr::When { filter, clause } => Filter::And(vec![filter.clone(), matches(clause)?]),
-        ScoreExpr::Attribute(_) | ScoreExpr::Dist { .. } => Filter::And(Vec::new()),
+        ScoreExpr::Attribute(_) | ScoreExpr::Relevance | ScoreExpr::Dist { .. } => {
+            Filter::And(Vec::new())
+        }
         ScoreExpr::Sum(clauses) | ScoreExpr::Max { clauses, .. } => {
             Filter::Or(clauses.iter().map(matches).collect::<Result<_>>()?)
         }

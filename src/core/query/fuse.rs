@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::reply::{Dist, Row};
 use super::request::{Fuse, FuseBy};
 use crate::error::{Error, Result};
-use crate::types::{DocId, limits};
+use crate::types::limits;
 
 /// Validates fusion parameters. Errors: `InvalidRequest` for numbers out of range and for fewer than two lists.
 pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
@@ -42,34 +42,66 @@ pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
     Ok(())
 }
 
-/// Fuses lists, each sorted best first, ordering rows by summed score, then by id.
+/// The most rows with all words of a search that rank before all others. More of them show that the words are common.
+const RARE_MATCHES_MAX: usize = 10;
+/// The part of their scores that orders those rows.
+const RARE_MATCH_SCORE_WEIGHT: f64 = 0.25;
+
+/// The evidence for how well the list by words of a semantic search matches.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub struct WordMatch {
+    /// The score of a text of average length that has each word once.
+    pub ideal_score: f64,
+    /// The first rows, which have all the words.
+    pub n_full_matches: usize,
+}
+
+impl WordMatch {
+    /// The best row of a poor list gets little, and the last row of a good one much.
+    fn scores(self, list: &[Row]) -> Vec<f64> {
+        let best = list.first().map_or(0.0, score);
+        let is_rare = |position: usize| {
+            position < self.n_full_matches && self.n_full_matches <= RARE_MATCHES_MAX
+        };
+        let normalize = |(position, row): (usize, &Row)| match is_rare(position) {
+            _ if best <= 0.0 => 1.0,
+            true => 1.0 + RARE_MATCH_SCORE_WEIGHT * score(row) / best,
+            false => score(row) / best.max(self.ideal_score),
+        };
+        list.iter().enumerate().map(normalize).collect()
+    }
+}
+
+/// Fuses lists, each sorted best first, ordering rows by summed score, then by id. With `words`, the first is that of a search box.
 ///
 /// A row gets the union of its attributes across lists; the first list wins a conflict.
-pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse) -> Vec<Row> {
-    let mut positions: HashMap<DocId, usize> = HashMap::new();
+pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse, mut words: Option<WordMatch>) -> Vec<Row> {
+    let mut positions = HashMap::<_, usize>::new();
     let mut fused_rows: Vec<(f64, Row)> = Vec::new();
     for (list, weight) in lists.into_iter().zip(&by.weights) {
-        if *weight == 0.0 {
-            continue;
-        }
-        let scores = scores(&list, by.by);
+        let scores = match words.take() {
+            _ if *weight == 0.0 => continue,
+            Some(words) => words.scores(&list),
+            None => scores(&list, by.by),
+        };
         for (row, score) in list.into_iter().zip(scores) {
             let score = weight * score;
-            match positions.get(&row.id) {
+            match positions.get(&row.identity()) {
                 Some(position) => {
                     let (sum, fused_row) = &mut fused_rows[*position];
                     *sum += score;
                     join(fused_row, row);
                 }
                 None => {
-                    positions.insert(row.id.clone(), fused_rows.len());
+                    positions.insert(row.identity(), fused_rows.len());
                     fused_rows.push((score, row));
                 }
             }
         }
     }
     fused_rows.sort_unstable_by(|(a, row), (b, other)| {
-        b.total_cmp(a).then_with(|| row.id.cmp(&other.id))
+        b.total_cmp(a)
+            .then_with(|| (&row.id, row.namespace()).cmp(&(&other.id, other.namespace())))
     });
     let page = fused_rows.into_iter().skip(by.offset).take(by.limit);
     page.map(|(score, row)| Row {
@@ -77,6 +109,15 @@ pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse) -> Vec<Row> {
         ..row
     })
     .collect()
+}
+
+/// A row's distance or score, as a number that is higher for a better one.
+fn score(row: &Row) -> f64 {
+    match row.dist {
+        Some(Dist::Score(score)) => score,
+        Some(Dist::Distance(distance)) => -distance,
+        None => 0.0,
+    }
 }
 
 /// The unweighted scores of one list's rows.
@@ -89,11 +130,6 @@ fn scores(list: &[Row], by: FuseBy) -> Vec<f64> {
                 .collect()
         }
         FuseBy::Scores => {
-            let score = |row: &Row| match row.dist {
-                Some(Dist::Score(score)) => score,
-                Some(Dist::Distance(distance)) => -distance,
-                None => 0.0,
-            };
             let (best, last) = (
                 list.first().map_or(0.0, score),
                 list.last().map_or(0.0, score),
@@ -168,7 +204,7 @@ mod tests {
                 vec![row(3, &[]), row(1, &[("a", 2), ("b", 3), ("c", 4)])],
             ]
         };
-        let rows = fuse(lists(), &by(&[1.0, 2.0]));
+        let rows = fuse(lists(), &by(&[1.0, 2.0]), None);
         let scores: Vec<_> = rows.iter().map(|row| (row.id.clone(), row.dist)).collect();
         let expected = [
             (DocId::Uint(1), 1.0 / 61.0 + 2.0 / 62.0),
@@ -187,7 +223,7 @@ mod tests {
             offset: 1,
             ..by(&[1.0, 2.0])
         };
-        assert_eq!(fuse(lists(), &page), rows[1..2]);
+        assert_eq!(fuse(lists(), &page, None), rows[1..2]);
     }
 
     #[test]
@@ -196,7 +232,7 @@ mod tests {
             vec![row(11, &[]), row(2, &[])],
             vec![row(2, &[]), row(11, &[])],
         ];
-        let ids: Vec<DocId> = fuse(lists, &by(&[1.0, 1.0]))
+        let ids: Vec<DocId> = fuse(lists, &by(&[1.0, 1.0]), None)
             .into_iter()
             .map(|row| row.id)
             .collect();
@@ -223,7 +259,7 @@ mod tests {
                 ..by(&[alpha, 1.0 - alpha])
             };
             check(&by, 2).expect("legal");
-            let rows = fuse(vec![near.to_vec(), texts.to_vec()], &by);
+            let rows = fuse(vec![near.to_vec(), texts.to_vec()], &by, None);
             let ids: Vec<DocId> = rows.iter().map(|row| row.id.clone()).collect();
             let expected: Vec<DocId> = expected.into_iter().map(DocId::Uint).collect();
             assert_eq!(ids, expected, "{alpha}");

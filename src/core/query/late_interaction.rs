@@ -154,7 +154,7 @@ pub fn second_pass(query: &Query, candidates: &[Row]) -> Query {
 }
 
 /// A positive score for any finite distance, and 0 for an infinite one.
-fn score_of(distance: f64) -> f64 {
+pub(super) fn score_of(distance: f64) -> f64 {
     if distance >= 0.0 {
         1.0 / (1.0 + distance)
     } else {
@@ -162,15 +162,20 @@ fn score_of(distance: f64) -> f64 {
     }
 }
 
+/// The distance that a score stands for.
+pub fn distance_of(score: f64) -> f64 {
+    if score <= 1.0 {
+        1.0 / score - 1.0
+    } else {
+        1.0 - score
+    }
+}
+
 /// Replaces the score of each row by the distance that it stands for.
 pub fn restore_distances(rows: &mut [Row]) {
     for row in rows {
         if let Some(Dist::Score(score)) = row.dist {
-            row.dist = Some(Dist::Distance(if score <= 1.0 {
-                1.0 / score - 1.0
-            } else {
-                1.0 - score
-            }));
+            row.dist = Some(Dist::Distance(distance_of(score)));
         }
     }
 }

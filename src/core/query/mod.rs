@@ -9,6 +9,7 @@ pub mod compute;
 pub mod cursor;
 pub mod embed;
 pub mod exact;
+pub mod examples;
 pub mod facets;
 pub mod fuse;
 mod key;
@@ -21,8 +22,10 @@ pub mod request;
 pub mod rerank;
 pub mod score;
 pub mod search;
+pub mod stage;
 pub mod tiers;
 pub mod totals;
+pub mod union;
 
 pub use bind::{BoundQuery, BoundRank, bind};
 pub use totals::{BoundTotals, IndexedTotals, Totals};

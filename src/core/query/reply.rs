@@ -88,6 +88,8 @@ pub struct Profile {
     pub candidates: u64,
     /// The work of a vector search.
     pub work: SearchWork,
+    /// The steps after the search, as text.
+    pub ranking_stage: Option<String>,
 }
 
 /// A result row.
@@ -373,6 +375,36 @@ impl QueryResponse {
 }
 
 impl Row {
+    /// The name of the attribute with a row's namespace, in a query over several.
+    pub const NAMESPACE_FIELD: &'static str = "$namespace";
+
+    /// The value of a returned attribute.
+    pub fn attribute(&self, name: &str) -> Option<&Value> {
+        let mut attributes = self.attributes.iter();
+        attributes.find_map(|(own_name, value)| (**own_name == *name).then_some(value))
+    }
+
+    /// The namespace, in a query over several.
+    pub fn namespace(&self) -> Option<&Arc<str>> {
+        match self.attribute(Self::NAMESPACE_FIELD)? {
+            Value::String(name) => Some(name),
+            _ => None,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn set_namespace(&mut self, name: &Arc<str>) {
+        let position =
+            (self.attributes).partition_point(|(other, _)| **other < *Self::NAMESPACE_FIELD);
+        let value = Value::String(Arc::clone(name));
+        (self.attributes).insert(position, (Self::NAMESPACE_FIELD.into(), value));
+    }
+
+    /// The pair that tells it from all other rows of a result.
+    pub(super) fn identity(&self) -> (DocId, Option<Arc<str>>) {
+        (self.id.clone(), self.namespace().cloned())
+    }
+
     fn memory_bytes(&self) -> usize {
         let id = match &self.id {
             DocId::String(id) => id.len(),

@@ -1,6 +1,7 @@
 //! The typed query: parsed, not yet bound to a schema.
 
 mod fingerprint;
+mod refinement;
 mod score;
 mod vector;
 
@@ -13,9 +14,10 @@ use crate::text::HighlightOptions;
 use crate::types::document::RawValue;
 use crate::types::filter::Filter;
 use crate::types::policy::RowPolicy;
-use crate::types::{DistanceMetric, NamespaceId, Timestamp, WalSeq};
+use crate::types::{DistanceMetric, NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 pub use fingerprint::Fingerprint;
+pub use refinement::{Diversity, FusedRanking, Refinement};
 pub use score::{Curve, ScoreExpr};
 pub use vector::{Embed, VectorInput};
 
@@ -181,6 +183,9 @@ pub struct Query {
     pub limit: usize,
     /// The per-group limit.
     pub per: Option<LimitPer>,
+    /// The options of the ranking stage. Other servers run only the search.
+    #[serde(skip)]
+    pub refinement: Option<Box<Refinement>>,
     /// Rows to skip first.
     pub offset: usize,
     /// The pagination mode.
@@ -312,6 +317,10 @@ pub struct QueryRequest {
     pub subqueries: Vec<Subquery>,
     /// Fuses the results into one list; all subqueries must then be row queries.
     pub fuse: Option<Fuse>,
+    /// The ranking stage of that list.
+    pub fused: FusedRanking,
+    /// The namespaces whose rows count beside those of the request's own.
+    pub other_namespaces: Vec<NamespaceName>,
     /// Whether to return the plan instead of executing it.
     pub explain: bool,
     /// Whether to attach explanations to result rows.
@@ -341,6 +350,15 @@ impl Subquery {
         }
     }
 
+    /// The query for rows, without its search box and facets.
+    pub fn rows_mut(&mut self) -> Option<&mut Query> {
+        match self {
+            Self::Rows(query) => Some(query),
+            Self::Search(search) => search.base.rows_mut(),
+            Self::Totals(_) | Self::Recall(_) => None,
+        }
+    }
+
     /// The pagination mode.
     pub fn paging(&self) -> &Paging {
         match self {
@@ -352,7 +370,7 @@ impl Subquery {
     }
 
     /// The scores it ranks by or computes.
-    fn scores(&self) -> Vec<&ScoreExpr> {
+    pub(super) fn scores(&self) -> Vec<&ScoreExpr> {
         let Self::Rows(query) = self.base() else {
             return Vec::new();
         };
@@ -360,6 +378,12 @@ impl Subquery {
         if let RankBy::Score(score) = &query.rank_by {
             scores.push(score);
         }
+        scores.extend(
+            query
+                .refinement
+                .iter()
+                .flat_map(|options| &options.rescore_by),
+        );
         scores.extend(
             query
                 .compute
@@ -412,6 +436,7 @@ impl Query {
             rank_by,
             limit,
             per: None,
+            refinement: None,
             offset: 0,
             paging: Paging::Off,
             filter: None,
@@ -448,6 +473,18 @@ impl Aggregate {
 }
 
 impl QueryRequest {
+    /// The ranking stage of the fused list, as that of a query whose rows have scores; `None` if it has none.
+    pub fn fused_stage(&self) -> Option<Query> {
+        let fuse = self.fuse.as_ref().filter(|_| self.fused.has_stage())?;
+        Some(Query {
+            per: self.fused.per.clone(),
+            refinement: self.fused.refinement.clone(),
+            offset: fuse.offset,
+            include: Include::Everything,
+            ..Query::new(RankBy::Id, fuse.limit)
+        })
+    }
+
     /// The query of a change feed: a request with `since` for rows in id order.
     pub fn feed(&self) -> Option<&Query> {
         match (self.subqueries.as_slice(), &self.since, &self.fuse) {
@@ -461,6 +498,8 @@ impl QueryRequest {
         Self {
             subqueries,
             fuse: None,
+            fused: FusedRanking::default(),
+            other_namespaces: Vec::new(),
             explain: false,
             explain_rows: false,
             consistency: Consistency::Strong,

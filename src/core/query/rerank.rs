@@ -8,7 +8,7 @@ use super::reply::{Dist, Row, SubqueryResult};
 use super::request::{Include, QueryRequest, Subquery};
 use crate::error::{Error, Result};
 use crate::types::embedding::is_blank;
-use crate::types::{AttributeType, DocId, NamespaceSchema, ScalarType, Value, limits};
+use crate::types::{AttributeType, NamespaceSchema, ScalarType, Value, limits};
 
 /// A request to order the results of a query by a model.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,9 +108,9 @@ impl Rerank {
 
     /// Joins the rows of all results by id, in the order of their first appearance.
     pub fn candidates(results: Vec<SubqueryResult>) -> Vec<Row> {
-        let (mut rows, mut positions) = (Vec::<Row>::new(), HashMap::<DocId, usize>::new());
+        let (mut rows, mut positions) = (Vec::<Row>::new(), HashMap::new());
         for row in results.into_iter().flat_map(SubqueryResult::into_rows) {
-            let position = *positions.entry(row.id.clone()).or_insert(rows.len());
+            let position = *positions.entry(row.identity()).or_insert(rows.len());
             match rows.get_mut(position) {
                 Some(first_row) => join(first_row, row),
                 None => rows.push(row),

@@ -8,11 +8,12 @@ use alyze::analyze::{
     TokenizerOptions,
 };
 
-use super::char_filter::CharFilter;
+use super::char_filter::{CharFilter, is_unspaced};
+use super::derived::Deriver;
 use super::grams::{Gram, Grams, each_gram};
 use super::pieces;
 use super::stopwords::Stopwords;
-use crate::types::tokens::{Occurrence, Symbols};
+use crate::types::tokens::{Derivation, Occurrence, Symbols};
 use crate::types::{Analysis, Language, Tokenizer};
 
 /// Position gap between list elements, so that no phrase spans two of them. Stored positions depend on it.
@@ -38,6 +39,16 @@ pub struct Analyzer {
     pipeline: Pipeline,
     filter: CharFilter,
     grams: Grams,
+    layer: Layer,
+}
+
+/// The step after the pipeline.
+enum Layer {
+    None,
+    /// Marks the stems of a query, in this buffer.
+    MarkStems(String),
+    /// Adds the derived terms to the words of a document.
+    Derive(Deriver),
 }
 
 /// The pipeline of `alyze`, with the stop words that it lacks.
@@ -73,6 +84,24 @@ impl Pipeline {
 impl Analyzer {
     /// Creates an analyzer. Ignores options that the tokenizer does not support; binding rejects those.
     pub fn new(analysis: &Analysis) -> Self {
+        match analysis.tokenizer {
+            Tokenizer::MultilingualV2 => Self {
+                layer: Layer::Derive(Deriver::new(analysis)),
+                ..Self::plain(&analysis.as_written())
+            },
+            _ => Self::plain(analysis),
+        }
+    }
+
+    /// Creates an analyzer that gives each word one term without a mark, also a stop word.
+    pub(super) fn without_marks(analysis: &Analysis) -> Self {
+        Self::plain(&Analysis {
+            remove_stopwords: false,
+            ..*analysis
+        })
+    }
+
+    fn plain(analysis: &Analysis) -> Self {
         let folds_case = !analysis.case_sensitive;
         let removes_stopwords = folds_case && analysis.remove_stopwords;
         let stopwords = stopwords(analysis.language).map(StopwordRemoval::ForLanguage);
@@ -91,25 +120,31 @@ impl Analyzer {
             pipeline: Pipeline {
                 analyzer: alyze::analyze::Analyzer::new(options),
                 buffer: ReusableBuffer::new(),
-                stopwords: removes_stopwords.then(|| Stopwords::of(analysis)).flatten(),
+                stopwords: (removes_stopwords && stopwords.is_none())
+                    .then(|| Stopwords::of(analysis)),
             },
             filter: CharFilter::new(analysis),
             grams: match analysis.max_token_length {
                 1 => Grams::Letters,
                 _ => Grams::LettersAndPairs,
             },
+            layer: Layer::None,
         }
     }
 
-    /// Creates a query analyzer, which emits a unigram only where there is no bigram.
-    pub(super) fn for_query(analysis: &Analysis) -> Self {
-        let document_analyzer = Self::new(analysis);
+    /// Creates a query analyzer, which emits one term for each word, and a unigram only where there is no bigram.
+    pub fn for_query(analysis: &Analysis) -> Self {
+        let document_analyzer = Self::plain(analysis);
         let grams = match document_analyzer.grams {
             Grams::LettersAndPairs => Grams::Pairs,
             grams => grams,
         };
         Self {
             grams,
+            layer: match analysis.has_both_forms() {
+                true => Layer::MarkStems(String::new()),
+                false => Layer::None,
+            },
             ..document_analyzer
         }
     }
@@ -163,6 +198,26 @@ impl Analyzer {
 
     /// Calls `visit` with every token of a text, in order, until it returns false.
     pub fn each(&mut self, text: &str, mut visit: impl FnMut(Token<'_>) -> bool) {
+        let mut layer = std::mem::replace(&mut self.layer, Layer::None);
+        self.each_word(text, |token| match &mut layer {
+            Layer::MarkStems(term) if !token.text.starts_with(is_unspaced) => {
+                Derivation::Stem.begin(term);
+                term.push_str(token.text);
+                visit(Token {
+                    text: term,
+                    ..token
+                })
+            }
+            Layer::Derive(deriver) => {
+                visit(token.clone()) && deriver.each(text, &token, &mut visit)
+            }
+            Layer::None | Layer::MarkStems(_) => visit(token),
+        });
+        self.layer = layer;
+    }
+
+    /// Like [`Self::each`], without marks and derived terms.
+    pub(super) fn each_word(&mut self, text: &str, mut visit: impl FnMut(Token<'_>) -> bool) {
         let ideographs_alone = match self.tokenizer {
             Tokenizer::PreTokenizedArray => {
                 visit(Token {
@@ -188,11 +243,16 @@ impl Analyzer {
                 });
                 return;
             }
-            Tokenizer::MultilingualV1 if !self.filter.is_unchanged(text) => {
+            Tokenizer::MultilingualV1 | Tokenizer::MultilingualV2
+                if !self.filter.is_unchanged(text) =>
+            {
                 self.each_filtered(text, visit);
                 return;
             }
-            Tokenizer::WordV3 | Tokenizer::WordV4 | Tokenizer::MultilingualV1 => {
+            Tokenizer::WordV3
+            | Tokenizer::WordV4
+            | Tokenizer::MultilingualV1
+            | Tokenizer::MultilingualV2 => {
                 self.pipeline.analyze(text, |token| {
                     visit(Token {
                         text: token.text,

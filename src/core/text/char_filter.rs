@@ -10,7 +10,8 @@ use icu_normalizer::properties::{
 };
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
-use crate::types::{Analysis, Language};
+use super::simplified::simplified;
+use crate::types::{Analysis, Language, Tokenizer};
 
 const NFC: ComposingNormalizerBorrowed<'_> = ComposingNormalizerBorrowed::new_nfc();
 const NFKC: ComposingNormalizerBorrowed<'_> = ComposingNormalizerBorrowed::new_nfkc();
@@ -84,6 +85,8 @@ pub(super) struct CharFilter {
     language: Language,
     /// Whether letter variants are folded; off for case-sensitive analysis.
     folds_letters: bool,
+    /// Whether the rules of `multilingual_v2` apply: for kana, Chinese characters, Thai, Lao and Devanagari.
+    folds_scripts: bool,
     strips_marks: bool,
     stems_arabic: bool,
     /// ASCII characters that may need rewriting; 0xff if unused.
@@ -109,6 +112,7 @@ impl CharFilter {
         Self {
             language: analysis.language,
             folds_letters,
+            folds_scripts: folds_letters && analysis.tokenizer == Tokenizer::MultilingualV2,
             strips_marks: analysis.ascii_folding,
             stems_arabic: analysis.stemming && analysis.language == Language::Arabic,
             special_bytes,
@@ -254,8 +258,18 @@ impl CharFilter {
         if is_invisible(letter) {
             return;
         }
+        if self.folds_scripts && self.join_with_previous(letter) {
+            return;
+        }
         if is_unspaced(letter) {
-            return self.push_unspaced(letter);
+            return self.push_unspaced(match letter {
+                _ if !self.folds_scripts => letter,
+                // Hiragana, as Katakana.
+                '\u{3041}'..='\u{3096}' | '\u{309d}'..='\u{309e}' => {
+                    char::from_u32(u32::from(letter) + 0x60).unwrap_or(letter)
+                }
+                _ => simplified(letter),
+            });
         }
         if let '\u{300}'..='\u{36f}' = letter {
             return self.push_mark(letter);
@@ -303,10 +317,36 @@ impl CharFilter {
                     }
                 });
             }
+            // The nukta, which is often omitted, and the other sign of a nasal.
+            '\u{93c}' if self.folds_scripts => return,
+            '\u{901}' if self.folds_scripts => '\u{902}',
             '\u{660}'..='\u{17e9}' => digit(letter).unwrap_or(letter),
             _ => letter,
         };
         self.text.push(folded_letter);
+    }
+
+    /// Rewrites the end of the text if it looks or sounds like one sign together with `letter`. Its length stays the same.
+    fn join_with_previous(&mut self, letter: char) -> bool {
+        let mut last_letters = self.text.chars().rev();
+        let (tone, sign) = match (letter, last_letters.next(), last_letters.next()) {
+            // Thai and Lao: a nasal ring and a long vowel, perhaps around a tone mark; a doubled vowel.
+            ('\u{e32}', Some('\u{e4d}'), _) => (None, '\u{e33}'),
+            ('\u{e32}', tone @ Some('\u{e48}'..='\u{e4b}'), Some('\u{e4d}')) => (tone, '\u{e33}'),
+            ('\u{eb2}', Some('\u{ecd}'), _) => (None, '\u{eb3}'),
+            ('\u{eb2}', tone @ Some('\u{ec8}'..='\u{ecb}'), Some('\u{ecd}')) => (tone, '\u{eb3}'),
+            ('\u{e40}', Some('\u{e40}'), _) => (None, '\u{e41}'),
+            // Devanagari: a nasal without a vowel, inside a word.
+            ('\u{94d}', Some('ङ' | 'ञ' | 'ण' | 'न' | 'म'), Some('\u{904}'..='\u{94c}')) => {
+                (None, '\u{902}')
+            }
+            _ => return false,
+        };
+        for _ in 0..=usize::from(tone.is_some()) {
+            self.text.pop();
+        }
+        self.text.extend(tone.into_iter().chain([sign]));
+        true
     }
 
     /// Appends a letter with full Unicode case folding.

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use super::analyzer::Analyzer;
+use crate::types::tokens::Derivation;
 use crate::types::{Analysis, Tokenizer};
 
 /// Latin letters with accents, ascending, each with its ASCII spelling.
@@ -48,5 +49,5 @@ pub fn has_other_spelling(term: &str) -> bool {
         !character.is_alphanumeric()
             || matches!(character, '\u{c0}'..='\u{24f}' | '\u{1e00}'..='\u{1eff}')
     };
-    term.contains(is_marked) && term.contains(char::is_alphabetic)
+    term.contains(is_marked) && term.contains(char::is_alphabetic) && Derivation::of(term).is_none()
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::analyzer::Analyzer;
 use crate::error::cancellation::checkpoint;
 use crate::types::Analysis;
+use crate::types::tokens::Derivation;
 use crate::types::tokens::QueryTokens;
 
 /// The unit of fragmentation.
@@ -157,6 +158,10 @@ impl Candidate {
             Some(last) if overlaps(last, &range) => last.end = last.end.max(range.end),
             _ => self.matches.push(range),
         }
+        self.count(terms);
+    }
+
+    fn count(&mut self, terms: &[(usize, usize)]) {
         for (clause, index) in terms {
             self.counts[*clause][*index] += 1;
         }
@@ -288,6 +293,11 @@ fn each_candidate(
                 terms.push((number, clause.tokens.len()));
             }
         }
+        let is_derived = Derivation::of(token.text).is_some();
+        if is_derived && candidate.matches.last() == Some(&token.range) {
+            candidate.count(&terms);
+            return true;
+        }
         if by == FragmentBy::Word {
             if terms.is_empty() {
                 return true;
@@ -304,7 +314,7 @@ fn each_candidate(
                 candidate.advance(range, &mut visit);
             }
         }
-        candidate.length += 1;
+        candidate.length += u32::from(!is_derived || by == FragmentBy::Word);
         // A match that spans two fragments counts for neither.
         if !terms.is_empty() && token.range.end <= candidate.range.end {
             candidate.add(token.range, &terms);

@@ -1,17 +1,21 @@
 //! Text analysis according to an attribute's settings, shared by indexing and queries.
 //!
-//! `char_filter.rs` normalises characters, `analyzer.rs` tokenizes, and `grams.rs` handles scripts without spaces.
+//! `char_filter.rs` normalises characters, `analyzer.rs` tokenizes, `grams.rs` handles scripts without spaces, and `derived.rs` adds
+//! stems and parts. `spellings.rs` has the queries for those.
 //!
 //! Must not know: index storage, scoring. Language and Unicode rules come from the `alyze` crate; when upgrading it,
 //! compare the tokens in `tests.rs` and increment `ANALYSIS_RULES` if any differ.
 
 mod analyzer;
 mod char_filter;
+mod derived;
 mod folding;
 mod grams;
 mod highlight;
 mod pieces;
 mod query;
+mod simplified;
+pub mod spellings;
 mod stopwords;
 #[cfg(test)]
 mod tests;
@@ -24,3 +28,4 @@ pub use highlight::{
     Fragment, FragmentBy, FragmentOffsets, HighlightOptions, HighlightTerms, OffsetUnit, highlight,
 };
 pub use query::{TextQueryError, analyze_query, parse};
+pub use stopwords::is_stop_word;

@@ -81,8 +81,7 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
         };
         // N-grams of a script without spaces already match inside longer words and need no prefix search.
         let is_gram = |(_, token): &(usize, Box<str>)| {
-            analysis.tokenizer == Tokenizer::MultilingualV1
-                && token.chars().next().is_some_and(is_unspaced)
+            analysis.tokenizer.is_multilingual() && token.chars().next().is_some_and(is_unspaced)
         };
         prefix = tokenize(&plain_analysis)
             .pop()

@@ -195,6 +195,7 @@ fn check_score(score: &ScoreExpr) -> Result<()> {
 fn check_clause(score: &ScoreExpr, depth: usize) -> Result<usize> {
     check_range("levels of a score", 1..=limits::RANK_DEPTH_MAX, depth)?;
     let children: &[ScoreExpr] = match score {
+        ScoreExpr::Relevance => &[],
         ScoreExpr::Filter(filter) => {
             check_filter(filter)?;
             &[]

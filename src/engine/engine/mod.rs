@@ -9,6 +9,7 @@ mod embeddings;
 pub mod fsck;
 mod health;
 mod lifecycle;
+mod members;
 mod metering;
 mod models;
 mod operations;

@@ -1,4 +1,4 @@
-//! Queries that need models: texts are embedded before the search, and rows reranked after it. Neither holds a query permit, so a
+//! Queries that need models or stored vectors: these are found before the search, and rows reranked after it. Neither holds a query permit, so a
 //! slow model delays only the requests that need it.
 
 use std::borrow::Cow;
@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use super::Engine;
 use crate::boxed;
-use crate::catalog::{Attempt, ModelCharge};
+use crate::catalog::ModelCharge;
 use crate::error::{Error, Result};
 use crate::models::{Model, ModelMeter, TextRole, TokenEstimate};
-use crate::namespace::{GrowthPermit, Namespace, View};
+use crate::namespace::{GrowthPermit, View};
 use crate::query::embed::{self, BoundEmbed, QueryModel, QueryVectors};
+use crate::query::examples::Examples;
 use crate::query::reply::{QueryResponse, SearchReport, SubqueryResult};
 use crate::query::request::{QueryRequest, VectorInput};
 use crate::query::rerank::Rerank;
@@ -39,14 +40,25 @@ impl Engine {
         rerank: Option<&Rerank>,
         vectors: &mut QueryVectors,
     ) -> Result<QueryResponse> {
-        let (namespace, views) = self.views_for(name, request).await?;
-        let schema = visible_schema(request, &views.view.schema);
+        let views = {
+            // Opening a namespace, or an earlier state of it, is the work of a query.
+            let _permit = self.shared.query_state.admission.acquire(name).await?;
+            self.find_views(name, request).await?
+        };
+        let (namespace, schema) = (Arc::clone(views.namespace()), views.schema(request));
         let reranker = rerank.map(|rerank| {
             rerank.check(request, &schema)?;
             self.shared.models.reranker(&rerank.model)
         });
         let reranker = reranker.transpose()?;
-        let texts = self.bind_texts(request, schema).await?;
+        let mut own_request = request.clone();
+        let own_schema = visible_schema(request, &views.members[0].1.schema);
+        if let Some(examples) = Examples::bind(&mut own_request, &own_schema)? {
+            let lookup = examples.lookup(&own_request);
+            let rows = Box::pin(self.run_query(name, &lookup)).await?;
+            examples.resolve(&mut own_request, rows.found)?;
+        }
+        let texts = self.bind_texts(own_request, schema).await?;
         if let Some(earlier) = &views.earlier {
             texts.check_meaning(name, earlier)?;
         }
@@ -98,20 +110,23 @@ impl Engine {
     /// The request as its cost is estimated, and the memory of its vectors. Calls no model.
     pub(super) async fn for_estimate<'a>(
         &self,
-        namespace: &Namespace,
+        name: &NamespaceName,
         request: &'a QueryRequest,
+        schema: &Arc<NamespaceSchema>,
     ) -> Result<(Cow<'a, QueryRequest>, GrowthPermit)> {
-        if !embed::has_texts(request) {
+        if !embed::lacks_vectors(request) {
             return Ok((Cow::Borrowed(request), GrowthPermit::default()));
         }
-        let texts = self
-            .bind_texts(request, visible_schema(request, &namespace.view().schema))
-            .await?;
+        let mut request = request.clone();
+        if let Some(examples) = Examples::bind(&mut request, schema)? {
+            examples.resolve_blindly(&mut request);
+        }
+        let texts = self.bind_texts(request, Arc::clone(schema)).await?;
         let memory = self
             .shared
             .work_memory
             .growth
-            .reserve(&namespace.name, texts.memory_bytes())
+            .reserve(name, texts.memory_bytes())
             .await?;
         Ok((Cow::Owned(texts.with_placeholders()), memory))
     }
@@ -119,32 +134,13 @@ impl Engine {
     /// Binds on the compute pool, since a search box over many fields takes long to translate.
     async fn bind_texts(
         &self,
-        request: &QueryRequest,
+        request: QueryRequest,
         schema: Arc<NamespaceSchema>,
     ) -> Result<QueryTexts> {
-        let request = request.clone();
         self.shared
             .compute
             .run(move || QueryTexts::bind(&request, &schema))
             .await?
-    }
-
-    async fn views_for(
-        &self,
-        name: &NamespaceName,
-        request: &QueryRequest,
-    ) -> Result<(Arc<Namespace>, QueryViews)> {
-        // Opening a namespace, or an earlier state of it, is the work of a query.
-        let _permit = self.shared.query_state.admission.acquire(name).await?;
-        let attempt = || async {
-            let namespace = self.catalog.require(name).await?;
-            let views = self
-                .shared
-                .inspect_damage(QueryViews::find(&namespace, request).await);
-            let views = views.map(|views| (Arc::clone(&namespace), views));
-            Attempt::from_outcome(namespace, views)
-        };
-        self.catalog.retry(name, attempt).await
     }
 
     /// Embeds the texts that `vectors` lacks, once the request has passed its checks and the quota has admitted all of them.

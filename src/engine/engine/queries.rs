@@ -1,15 +1,18 @@
 //! Entry points for queries. Each finds the namespace, retries if the name was rebound, and records metrics.
 
+use std::sync::Arc;
+
 use super::Engine;
 use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::maintain;
 use crate::namespace::not_found;
-use crate::query::embed::{QueryVectors, has_texts};
+use crate::query::embed::{QueryVectors, lacks_vectors};
 use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult};
 use crate::query::request::{Query, QueryRequest};
-use crate::read::{self, Estimate, QueryRunner};
+use crate::query::union::check_options;
+use crate::read::{self, Estimate, QueryRunner, union};
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
 use crate::types::NamespaceName;
@@ -24,7 +27,7 @@ impl Engine {
         name: &NamespaceName,
         request: &QueryRequest,
     ) -> Result<QueryResponse> {
-        if has_texts(request) {
+        if lacks_vectors(request) {
             let mut vectors = QueryVectors::default();
             self.query_with_models(name, request, None, &mut vectors)
                 .await
@@ -65,7 +68,20 @@ impl Engine {
                 .await?;
             // Include the cost of opening the namespace.
             let counter = RequestCounter::billed();
-            let response = counter.scope(self.catalog.retry(name, attempt)).await;
+            let response = match request.other_namespaces.is_empty() {
+                true => counter.scope(self.catalog.retry(name, attempt)).await,
+                false => counter.scope(self.run_union(name, request)).await,
+            };
+            // The other namespaces count the query, and its own the costs too.
+            for other in (request.other_namespaces.iter())
+                .filter(|other| *other != name)
+                .filter_map(|other| self.catalog.get(other))
+            {
+                let no_costs = RequestCounter::billed().snapshot();
+                other
+                    .account
+                    .add_query(response.as_ref().ok().map(|_| 0), no_costs);
+            }
             if let Some(namespace) = self.catalog.get(name) {
                 namespace.account.add_query(
                     response.as_ref().ok().map(count_results),
@@ -88,7 +104,7 @@ impl Engine {
         response
     }
 
-    /// Predicts the cost of a request without running it. Reads the indexes of its filters in a few segments.
+    /// Predicts the cost of a request in its own namespace without running it. Reads the indexes of its filters in a few segments.
     ///
     /// Errors: `NotFound`, `InvalidRequest` as for `query`; `Unavailable`. Cancel safe.
     pub async fn estimate(&self, name: &NamespaceName, request: &QueryRequest) -> Result<Estimate> {
@@ -114,8 +130,20 @@ impl Engine {
     ) -> Result<Estimate> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let estimate = match self.for_estimate(&namespace, request).await {
-                Ok((request, _memory)) => read::estimate(&namespace, &request, basis).await,
+            let mut members = vec![(Arc::clone(&namespace), namespace.view())];
+            for other in &request.other_namespaces {
+                let other = self.catalog.require(other).await?;
+                members.push((Arc::clone(&other), other.view()));
+            }
+            if members.len() > 1 {
+                check_options(request)?;
+                union::check(request, &members)?;
+            }
+            let schema = union::schemas(request, &members).swap_remove(0);
+            let estimate = match self.for_estimate(name, request, &schema).await {
+                Ok((request, _memory)) => {
+                    read::estimate(&namespace, &request, &schema, basis).await
+                }
                 Err(error) => Err(error),
             };
             Attempt::from_outcome(namespace, estimate)

@@ -78,4 +78,4 @@ pub(crate) use self::results::Repetition;
 pub(crate) use self::sizes::SizeBasis;
 pub(crate) use self::speculate::{FreshView, Speculation, while_proving};
 pub(crate) use self::view::View;
-pub(crate) use self::visibility::Visibility;
+pub(crate) use self::visibility::{Period, Visibility};

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::recall::measure::BoundRecall;
+use super::source::Source;
 use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, Columns};
 use crate::lsm::indexing;
@@ -12,6 +13,7 @@ use crate::query::late_interaction::LateInteraction;
 use crate::query::order::OrderBy;
 use crate::query::request::{Query, QueryRequest, Subquery};
 use crate::query::search::{StoredSpellings, Translation};
+use crate::query::stage::{RankingStage, result_query};
 use crate::query::tiers::Tiers;
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
 use crate::runtime::ComputePool;
@@ -28,6 +30,8 @@ pub(super) struct PreparedSubquery<'a> {
     pub(super) plain: Cow<'a, Subquery>,
     /// The query that is bound in its place, if it ranks by a list of vectors and takes its candidates from an index.
     pub(super) first_pass: Option<Box<Query>>,
+    /// The ranking stage. With one, `bound` is only its first search.
+    pub(super) stage: Option<Box<RankingStage>>,
     pub(super) bound: BoundSubquery,
     pub(super) translation: Option<Box<Translation>>,
     /// The aggregations behind the facets.
@@ -60,6 +64,7 @@ impl<'a> PreparedSubquery<'a> {
         PreparedSubquery {
             plain: Cow::Owned(self.plain.into_owned()),
             first_pass: self.first_pass,
+            stage: self.stage,
             bound: self.bound,
             translation: self.translation,
             facets: self.facets,
@@ -83,8 +88,17 @@ impl<'a> PreparedSubquery<'a> {
         let tiers = translation
             .as_ref()
             .and_then(|translation| translation.tiers_for(subquery.base()));
-        let (mut bound, mut first_pass) = (BoundSubquery::bind(&plain, tiers, schema)?, None);
+        let (mut search, mut stage) = (Cow::Borrowed(&*plain), None);
         if let Subquery::Rows(query) = &*plain
+            && RankingStage::applies(query)
+        {
+            let bound_stage = RankingStage::bind(query, schema)?;
+            query::bind(&result_query(query), schema)?;
+            search = Cow::Owned(Subquery::Rows(bound_stage.search(query, 0, None)));
+            stage = Some(Box::new(bound_stage));
+        }
+        let (mut bound, mut first_pass) = (BoundSubquery::bind(&search, tiers, schema)?, None);
+        if let Subquery::Rows(query) = &*search
             && let Some(ranking) = LateInteraction::bind(query, schema)?
             && let Some(query) = ranking.first_pass(query)
         {
@@ -100,6 +114,7 @@ impl<'a> PreparedSubquery<'a> {
             plain,
             translation,
             first_pass,
+            stage,
         })
     }
 
@@ -292,6 +307,23 @@ pub(super) async fn bind_off_loop<'a>(
     compute.run(bind).await?
 }
 
+/// Binds a query without a ranking stage for a source, on the compute pool unless that is cheap. Errors: `InvalidRequest`.
+pub(super) async fn bind_rows(
+    source: &Source,
+    query: &Query,
+    tiers: Option<&Arc<Tiers>>,
+) -> Result<Arc<BoundQuery>> {
+    let (subquery, schema) = (Subquery::Rows(query.clone()), Arc::clone(&source.schema));
+    let is_cheap = is_cheap(std::slice::from_ref(&subquery), &schema);
+    let tiers = tiers.cloned();
+    let bind = move || match BoundSubquery::bind(&subquery, tiers.as_ref(), &schema)? {
+        BoundSubquery::Rows(bound) => Ok(bound),
+        _ => Err(Error::internal("the subquery asks for no rows")),
+    };
+    let n_bytes = if is_cheap { 0 } else { u64::MAX };
+    source.compute.run_sized(n_bytes, bind).await?
+}
+
 /// Like [`bind_off_loop`], on the calling thread.
 pub(super) fn bind_all<'a>(
     request: &'a QueryRequest,
@@ -332,6 +364,9 @@ pub(super) fn bind_all<'a>(
     }
     if let Some(fuse) = &request.fuse {
         query::fuse::check(fuse, request.subqueries.len())?;
+        if let Some(query) = request.fused_stage() {
+            RankingStage::bind(&query, schema)?;
+        }
         if !request
             .subqueries
             .iter()
@@ -369,9 +404,7 @@ pub(super) fn bind_all<'a>(
 #[cfg(test)]
 mod tests {
     use super::bind_all;
-    use crate::query::request::{
-        Compute, Consistency, Include, Paging, Query, QueryRequest, RankBy, ScoreExpr,
-    };
+    use crate::query::request::{Compute, Query, QueryRequest, RankBy, ScoreExpr};
     use crate::types::{AttributeType, NamespaceSchema, ScalarType};
 
     /// A query that computes sums with the given clause counts, each including the sum itself.
@@ -382,17 +415,8 @@ mod tests {
         };
         let sums = clauses.iter().map(sum);
         Query {
-            rank_by: RankBy::Id,
-            limit: 1,
-            per: None,
-            offset: 0,
-            paging: Paging::Off,
-            filter: None,
-            include: Include::Nothing,
             compute: (0..).map(|n: u32| format!("c{n}")).zip(sums).collect(),
-            distance_metric: None,
-            consistency: Consistency::Strong,
-            allow_degraded: false,
+            ..Query::new(RankBy::Id, 1)
         }
     }
 

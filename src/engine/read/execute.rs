@@ -11,16 +11,18 @@ use super::output::{ScanStats, SubqueryOutput};
 use super::recall::sample::sample_recall;
 use super::shards::root;
 use super::source::Source;
-use super::{explain, recall, search_box};
+use super::{explain, ranking, recall, search_box};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::namespace::Namespace;
 use crate::query::facets;
+use crate::query::fuse::WordMatch;
 use crate::query::reply::{FacetCounts, Row, SearchReport, SubqueryResult};
-use crate::query::request::{Facet, Query, QueryRequest, SearchQuery, Subquery};
+use crate::query::request::{Facet, Fuse, Query, QueryRequest, SearchQuery, Subquery};
+use crate::query::stage::RankingStage;
 use crate::query::{self, late_interaction};
 use crate::telemetry::Span;
-use crate::types::limits::FURTHER_RESULT_BYTES_MAX;
+use crate::types::limits::{FURTHER_RESULT_BYTES_MAX, QUERY_LIMIT_MAX};
 
 /// Subqueries of a request, and facets of a subquery, that run concurrently. Bounds memory, as each scans segments.
 const SUBQUERY_CONCURRENCY: usize = 2;
@@ -90,6 +92,13 @@ pub(super) async fn run(
         .subqueries
         .iter()
         .any(|subquery| matches!(subquery, Subquery::Search(_)));
+    let first_stats = outputs.first().map(|output| output.stats);
+    let words = first_stats
+        .filter(|_| request.fused.is_semantic)
+        .map(|stats| WordMatch {
+            ideal_score: stats.ideal_score,
+            n_full_matches: stats.n_full_matches,
+        });
     let (mut results, mut reports) = (Vec::with_capacity(outputs.len()), Vec::new());
     let (mut stats, mut next_page) = (ScanStats::default(), None);
     for output in outputs {
@@ -99,10 +108,10 @@ pub(super) async fn run(
         // At most one cursor: only single-query requests are paginated.
         next_page = next_page.or(output.next);
     }
-    if let Some(fuse) = request.fuse.clone() {
+    if let Some(fuse) = &request.fuse {
         let lists = results.into_iter().map(SubqueryResult::into_rows).collect();
-        let rows = source.compute.run(move || query::fuse::fuse(lists, &fuse));
-        results = vec![SubqueryResult::Rows(rows.await?)];
+        let rows = fuse_lists(source, request, fuse, lists, words).await?;
+        results = vec![SubqueryResult::Rows(rows)];
         reports = Vec::from_iter(SearchReport::combine(reports));
     }
     Ok(SubqueryOutput {
@@ -110,6 +119,31 @@ pub(super) async fn run(
         next: next_page,
         stats,
     })
+}
+
+#[boxed]
+async fn fuse_lists(
+    source: &Source,
+    request: &QueryRequest,
+    fuse: &Fuse,
+    lists: Vec<Vec<Row>>,
+    words: Option<WordMatch>,
+) -> Result<Vec<Row>> {
+    let stage = request.fused_stage();
+    let stage = stage
+        .map(|query| RankingStage::bind(&query, &source.schema))
+        .transpose()?;
+    let mut fuse = fuse.clone();
+    if stage.is_some() {
+        (fuse.offset, fuse.limit) = (0, QUERY_LIMIT_MAX);
+    }
+    let rows = source
+        .compute
+        .run(move || query::fuse::fuse(lists, &fuse, words));
+    match stage {
+        Some(stage) => ranking::run_on_fused(source, &stage, rows.await?).await,
+        None => rows.await,
+    }
 }
 
 /// Runs the subquery with index `at`.
@@ -143,7 +177,7 @@ async fn run_search<'a>(
 ) -> Result<ReportedOutput> {
     let prepared = search_box::bind_with_spellings(source, subquery, prepared);
     let (mut prepared, lookups) = Span::child("spell").scope(prepared).await?;
-    let facets = search.facets.as_deref();
+    let (facets, ideal_score) = (search.facets.as_deref(), lookups.ideal_score);
     let has_full_match = Arc::new(SetOnce::new());
     let as_typed = async {
         let source = Box::new(Source {
@@ -152,7 +186,7 @@ async fn run_search<'a>(
         });
         let (output, counts) = run_with_facets(namespace, &source, at, &prepared, facets).await?;
         // Not every plan ranks by tiers.
-        let _ = has_full_match.set(output.stats.has_full_match);
+        let _ = has_full_match.set(output.stats.n_full_matches > 0);
         Ok((output, counts))
     };
     // Beside the fetch of the rows, since it seldom changes them.
@@ -166,6 +200,12 @@ async fn run_search<'a>(
     if let Some(corrected) = corrected {
         prepared = corrected;
         (output, counts) = run_with_facets(namespace, source, at, &prepared, facets).await?;
+    }
+    output.stats.ideal_score = ideal_score;
+    if let (Some(translation), SubqueryResult::Rows(rows)) = (&prepared.translation, &output.result)
+        && translation.is_one_word()
+    {
+        output.stats.n_full_matches = rows.len();
     }
     let interpretation = prepared
         .translation
@@ -234,8 +274,9 @@ async fn run_explained(
     )
     .await?;
     if let Some(source) = explaining_source {
-        explain::rows::complete(&source, subquery_index, &subquery.plain, &mut output.result)
-            .await?;
+        for member in source.members() {
+            explain::rows::complete(member, subquery_index, subquery, &mut output.result).await?;
+        }
     }
     Ok(output)
 }
@@ -256,6 +297,14 @@ async fn run_subquery(
     }
     let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
     let output = match bound {
+        BoundSubquery::Rows(bound) if subquery.stage.is_some() || source.name.is_some() => {
+            let Subquery::Rows(query) = &*subquery.plain else {
+                return Err(Error::internal("the subquery asks for no rows"));
+            };
+            let tiers = bound.tiers().map(|tiers| &tiers.unbound);
+            let output = span.scope(ranking::run(source, query, tiers)).await?;
+            output.map(SubqueryResult::Rows)
+        }
         BoundSubquery::Rows(query) => {
             let mut output = span
                 .scope(root::find_rows(source, subquery.row_query()?, query))

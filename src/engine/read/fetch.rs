@@ -1,20 +1,21 @@
-//! Fetches the attributes of result rows, and documents by id.
+//! Fetches the attributes of result rows.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::source::{RowAddress, Source};
-use crate::boxed;
 use crate::error::cancellation::checkpoint;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
-use crate::filter::{Columns, RowMask};
-use crate::namespace::{Namespace, SEGMENT_CONCURRENCY, View, with_segment_context};
+use crate::filter::Columns;
+use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
 use crate::query::bind::BoundQuery;
 use crate::query::compute::BoundCompute;
+use crate::query::order::SortKey;
 use crate::query::reply::{ComputedValue, Dist, Explanation, Row};
+use crate::query::score::BoundScore;
 use crate::rows;
 use crate::runtime::Permit;
 use crate::segment::{SegmentBatch, SegmentReader};
@@ -40,6 +41,8 @@ pub(super) struct Winner {
     pub(super) address: RowAddress,
     pub(super) id: DocId,
     pub(super) dist: Option<Dist>,
+    /// The sort key, unless it ranks by a distance.
+    pub(super) key: Option<SortKey>,
 }
 
 /// The winners in order, the first `offset` included.
@@ -49,6 +52,18 @@ pub(super) enum Winners {
     Ranked(Vec<Winner>),
     /// Attributes were fetched with the ids.
     Fetched(Vec<Winner>, FetchedRows),
+}
+
+impl Winners {
+    /// The numbers of their segments, ascending.
+    pub(super) fn segments(&self) -> Vec<usize> {
+        let (Self::Ranked(winners) | Self::Fetched(winners, _)) = self;
+        let numbers = winners.iter().filter_map(|winner| match winner.address {
+            RowAddress::Segment { segment, .. } => Some(segment),
+            RowAddress::Tail { .. } => None,
+        });
+        Vec::from_iter(BTreeSet::from_iter(numbers))
+    }
 }
 
 /// Rows fetched from segments.
@@ -175,7 +190,7 @@ pub(super) async fn from_segments(
     Ok(fetched_rows)
 }
 
-async fn read_rows(
+pub(super) async fn read_rows(
     reader: &SegmentReader,
     rows: Vec<u32>,
     attrs: &[AttrId],
@@ -372,6 +387,17 @@ fn build_rows(
             fetched_rows.batches[number].clone()
         };
         let mut batch = rows::take_rows(&batch, &chosen_rows)?;
+        let reads_relevance = |(_, compute): &(_, BoundCompute)| matches!(compute, BoundCompute::Score(score) if score.reads_relevance());
+        if query.compute.iter().any(reads_relevance) {
+            let scores = positions
+                .iter()
+                .map(|(index, _)| match winners[*index].dist {
+                    Some(Dist::Score(score)) => score,
+                    _ => 0.0,
+                });
+            let column = (BoundScore::relevance_column(), scores.collect());
+            batch = rows::with_numbers(&batch, vec![column])?;
+        }
         if let Some(texts) = &source.texts {
             let addresses = positions
                 .iter()
@@ -483,74 +509,4 @@ fn included_attributes(
         }
     }
     Ok(attributes)
-}
-
-/// Looks up documents by id in the segments of a view, reading `attrs`. Errors: from the readers. Cancel safe.
-#[boxed]
-pub(crate) async fn stored_documents(
-    namespace: &Namespace,
-    view: &View,
-    ids: &[DocId],
-    attrs: &[AttrId],
-) -> Result<HashMap<DocId, RecordBatch>> {
-    if view.segments.is_empty() {
-        return Ok(HashMap::new());
-    }
-    let live_masks = namespace.live_rows(view).await?;
-    documents(&view.segments, &live_masks, ids, attrs).await
-}
-
-/// Looks up live documents by id. Each is a one-row batch with `id` and those `attrs` that its segment has (the others read as
-/// null). Ids that are live in no segment are omitted.
-///
-/// `live_masks` holds the visible rows of each segment. Errors: from the readers. Cancel safe.
-#[boxed]
-pub(super) async fn documents(
-    segments: &[SegmentReader],
-    live_masks: &[Arc<RowMask>],
-    ids: &[DocId],
-    attrs: &[AttrId],
-) -> Result<HashMap<DocId, RecordBatch>> {
-    let (ids, attrs): (Arc<[DocId]>, Arc<[AttrId]>) = (ids.into(), attrs.into());
-    let reads: Vec<_> = segments
-        .iter()
-        .zip(live_masks)
-        .map(|(reader, live_mask)| {
-            let (ids, attrs) = (Arc::clone(&ids), Arc::clone(&attrs));
-            documents_in_segment(reader.clone(), Arc::clone(live_mask), ids, attrs)
-        })
-        .collect();
-    let segment_batches: Vec<Vec<SegmentBatch>> = stream::iter(reads)
-        .buffered(SEGMENT_CONCURRENCY)
-        .try_collect()
-        .await?;
-    let mut documents = HashMap::new();
-    for SegmentBatch { batch, .. } in segment_batches.into_iter().flatten() {
-        for row in 0..batch.num_rows() {
-            let id = rows::id_at(rows::id_column(&batch), row);
-            documents.insert(id, batch.slice(row, 1));
-        }
-    }
-    Ok(documents)
-}
-
-async fn documents_in_segment(
-    reader: SegmentReader,
-    live_mask: Arc<RowMask>,
-    ids: Arc<[DocId]>,
-    attrs: Arc<[AttrId]>,
-) -> Result<Vec<SegmentBatch>> {
-    let positions = reader.find(&ids).await;
-    let positions = positions.map_err(|error| with_segment_context(error, reader.segment()))?;
-    let positions = positions.into_iter().flatten();
-    let mut rows: Vec<u32> = positions
-        .filter(|row| live_mask.contains(*row as usize))
-        .collect();
-    rows.sort_unstable();
-    rows.dedup();
-    if rows.is_empty() {
-        Ok(Vec::new())
-    } else {
-        read_rows(&reader, rows, &attrs, true).await
-    }
 }

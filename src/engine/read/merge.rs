@@ -27,11 +27,12 @@ pub(super) async fn merge_ordered(
     let n_tail_rows = tail.len();
     let (mut rows, candidates) = competitors(query, order, tail, segments);
     let tiers = rows.iter().map(|row| order.tier_of(&row.key));
-    stats.has_full_match = tiers
+    stats.n_full_matches = tiers
         .chain(candidates.iter().map(|row| row.rank.0))
-        .any(|tier| tier > 0.0);
+        .filter(|tier| *tier > 0.0)
+        .count();
     if let Some(has_full_match) = &source.has_full_match {
-        let _ = has_full_match.set(stats.has_full_match);
+        let _ = has_full_match.set(stats.n_full_matches > 0);
     }
     if query.limit == 0 {
         return Ok((Winners::Ranked(Vec::new()), None));
@@ -63,6 +64,7 @@ pub(super) async fn merge_ordered(
         address: ordered_row.address,
         id: ordered_row.id,
         dist: scores.next().map(Dist::Score),
+        key: Some(ordered_row.key),
     });
     let winners = match attrs.is_empty() {
         true => Winners::Ranked(winners.collect()),
@@ -202,6 +204,7 @@ pub(super) async fn merge_nearest_with_ids(
         address,
         id,
         dist: Some(Dist::Distance(dist)),
+        key: None,
     });
     // Without attributes only ids were looked up, and a computed value needs its rows even so.
     Ok(

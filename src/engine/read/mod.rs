@@ -4,13 +4,14 @@
 //! Read `QueryRunner` first, then `view.rs`, `bind.rs`, `execute.rs`, `search.rs`, `merge.rs`, `fetch.rs`. All of them read a
 //! `source/`. `scan/` filters and sorts, `vector/` finds the nearest rows, `text/` loads posting lists, `aggregate/` counts and sums.
 //! `matching.rs` serves writes by filter, `changes/` differences between states, `explain/` plans and explanations, `estimate/`
-//! predicted costs, `recall/` recall measurement, `shards/` queries on several servers, and
-//! `warmup.rs` loads hot vectors into memory.
+//! predicted costs, `recall/` recall measurement, `shards/` queries on several servers, `union.rs` those over several namespaces,
+//! `ranking/` the steps after a search, and `warmup.rs` loads hot vectors into memory.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
 mod aggregate;
 mod bind;
+mod by_id;
 mod changes;
 mod estimate;
 mod execute;
@@ -21,6 +22,7 @@ mod matching;
 mod merge;
 mod output;
 mod precheck;
+mod ranking;
 mod recall;
 mod scan;
 mod search;
@@ -30,6 +32,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 mod text;
+pub(crate) mod union;
 mod vector;
 mod view;
 mod warmup;
@@ -55,11 +58,11 @@ use crate::types::NamespaceSchema;
 
 pub(crate) use self::aggregate::checksum::row_sum;
 pub(crate) use self::aggregate::count::{RowCounts, count_rows};
+pub(crate) use self::by_id::stored_documents;
 pub(crate) use self::changes::diff::{Diff, Difference};
 pub(crate) use self::changes::documents::{Documents, document_bytes, documents_in, ids_at_once};
 pub(crate) use self::estimate::{Basis, estimate};
 pub use self::estimate::{Estimate, StoreCost};
-pub(crate) use self::fetch::stored_documents;
 pub(crate) use self::matching::{count_matching, matching_ids};
 pub(crate) use self::precheck::{QueryViews, model_switch_error};
 pub(crate) use self::scan::policy::visible_schema;

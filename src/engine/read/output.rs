@@ -10,8 +10,10 @@ pub(super) struct ScanStats {
     pub(super) segments_pruned: u64,
     /// Whether rows were found by codes, so that some of the nearest may be missing.
     pub(super) is_approximate: bool,
-    /// Whether a row has all words of the search box, if that ranks by tiers.
-    pub(super) has_full_match: bool,
+    /// The best rows that have all words of the search box, if that ranks by tiers.
+    pub(super) n_full_matches: usize,
+    /// The score of a text of average length that has each word of the search box once; 0 if that is unknown.
+    pub(super) ideal_score: f64,
 }
 
 impl ScanStats {
@@ -20,7 +22,7 @@ impl ScanStats {
         self.segments_searched += other.segments_searched;
         self.segments_pruned += other.segments_pruned;
         self.is_approximate |= other.is_approximate;
-        self.has_full_match |= other.has_full_match;
+        self.n_full_matches += other.n_full_matches;
     }
 }
 

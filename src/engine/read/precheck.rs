@@ -4,25 +4,25 @@ use std::sync::Arc;
 
 use super::bind::{bind_all, check_unindexed_scan};
 use super::changes::since;
-use super::scan::policy::visible_schema;
+use super::union::{self, Member};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, View, not_found};
 use crate::query::request::{Paging, QueryRequest, Subquery};
-use crate::types::NamespaceName;
+use crate::types::{NamespaceName, NamespaceSchema};
 
 /// The states that a request reads.
 #[derive(Debug, Clone)]
 pub(crate) struct QueryViews {
     /// The state at `since`.
     pub(crate) earlier: Option<Arc<View>>,
-    /// The state at `as_of`, or else the newest.
-    pub(crate) view: Arc<View>,
+    /// The request's own namespace, then its others, each with its state at `as_of`, or else the newest.
+    pub(crate) members: Vec<Member>,
 }
 
 impl QueryViews {
-    /// Finds the states of a request. Errors: `NotFound`, `Gone`, `Unavailable`. Cancel safe.
+    /// Finds the states of a request in one namespace. Errors: `NotFound`, `Gone`, `Unavailable`. Cancel safe.
     #[boxed]
     pub(crate) async fn find(namespace: &Arc<Namespace>, request: &QueryRequest) -> Result<Self> {
         let newest_view = namespace.view_at(request.consistency).await?;
@@ -43,7 +43,8 @@ impl QueryViews {
                 // Finding the earlier state may have refreshed the view.
                 None => namespace.view(),
             };
-            Ok(Self { earlier, view })
+            let members = vec![(Arc::clone(namespace), view)];
+            Ok(Self { earlier, members })
         };
         views.await.map_err(|error| match request.since {
             Some(_) => since::reword_retention_error(&namespace.name, error),
@@ -51,18 +52,35 @@ impl QueryViews {
         })
     }
 
+    /// The request's own namespace.
+    pub(crate) fn namespace(&self) -> &Arc<Namespace> {
+        &self.members[0].0
+    }
+
+    /// The schema to which a request binds.
+    pub(crate) fn schema(&self, request: &QueryRequest) -> Arc<NamespaceSchema> {
+        union::schemas(request, &self.members).swap_remove(0)
+    }
+
     /// Refuses a request as running it would, before it reads a row. Errors: `InvalidRequest`; `Unavailable` for a missing index.
     pub(crate) fn check(&self, mut request: QueryRequest) -> Result<()> {
         if let Some(earlier) = &self.earlier {
-            since::check_request(&request, earlier, &self.view)?;
+            since::check_request(&request, earlier, &self.members[0].1)?;
             // The cursor of a feed is not that of a query.
             if let [Subquery::Rows(query)] = request.subqueries.as_mut_slice() {
                 query.paging = Paging::Off;
             }
             request.since = None;
         }
-        let subqueries = bind_all(&request, &visible_schema(&request, &self.view.schema))?;
-        check_unindexed_scan(&subqueries, &self.view)
+        union::check(&request, &self.members)?;
+        for ((_, view), schema) in self
+            .members
+            .iter()
+            .zip(union::schemas(&request, &self.members))
+        {
+            check_unindexed_scan(&bind_all(&request, &schema)?, view)?;
+        }
+        Ok(())
     }
 }
 

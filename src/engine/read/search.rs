@@ -30,6 +30,23 @@ pub(super) async fn run(
     query: &Arc<BoundQuery>,
 ) -> Result<SubqueryOutput<Vec<Row>>> {
     let source = &with_texts(source, query).await?;
+    let SubqueryOutput {
+        result,
+        next,
+        stats,
+    } = pin!(find_winners(source, query)).await?;
+    Ok(SubqueryOutput {
+        result: fetch::rows(source, query, result).await?,
+        next,
+        stats,
+    })
+}
+
+/// Like [`run`], without the attributes, on a source that has the query's texts loaded.
+pub(super) async fn find_winners(
+    source: &Source,
+    query: &Arc<BoundQuery>,
+) -> Result<SubqueryOutput<Winners>> {
     let (parts, mut stats) = prune_segments(source, query.filter.as_ref());
     let segments = pin!(scan_segments(source, parts, query));
     let (tail, segments) = if tail::uses_codes(source, query) {
@@ -45,7 +62,7 @@ pub(super) async fn run(
     };
     let (winners, next) = merge(source, query, tail, segments, &mut stats).await?;
     Ok(SubqueryOutput {
-        result: fetch::rows(source, query, winners).await?,
+        result: winners,
         next,
         stats,
     })

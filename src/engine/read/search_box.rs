@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::query::request::Subquery;
 use crate::query::search::StoredSpellings;
 use crate::query::search::typos::Word;
+use crate::query::tiers::WORDS_MAX;
 use crate::query::{self, BoundQuery};
 
 /// The outcome of looking up the words of a search.
@@ -18,6 +19,8 @@ pub(super) struct Lookups {
     spellings: StoredSpellings,
     /// The words that may be typos, with their document frequencies.
     words: Vec<(Word, u64)>,
+    /// The score of a text of average length that has each word once; 0 if that is unknown.
+    pub(super) ideal_score: f64,
 }
 
 /// Binds a search again, with the synonyms, variants and corrections of its words. Errors: as for a query. Cancel safe.
@@ -41,20 +44,50 @@ pub(super) async fn bind_with_spellings<'a>(
             Lookups {
                 spellings,
                 words: Vec::new(),
+                ideal_score: 0.0,
             },
         ));
     };
     let found = variants::find(source, &translation.typed_words).await?;
     spellings.variants = found.variants;
+    let has_default_fields = matches!(subquery, Subquery::Search(query) if query.search.as_ref().is_some_and(|search| search.fields.is_empty()));
+    if has_default_fields {
+        spellings.short_attributes = found.short_attributes;
+    }
     let mut words = translation.words.clone();
     // A word that is stored with accents or punctuation is no typo.
     words.retain(|word| !(spellings.variants.iter()).any(|variant| variant.spells(&word.text)));
-    let words = typos::with_frequencies(source, words, found.frequencies).await?;
-    spellings.corrections = typos::correct(source, &words).await?;
-    if !spellings.variants.is_empty() || !spellings.corrections.is_empty() {
+    let mut words = typos::with_frequencies(source, words, found.frequencies).await?;
+    // A typo may have a stem that documents have, as `tilte` does. In a few words it counts as a rare word with that frequency.
+    let absent_words = words.iter().filter(|(_, frequency)| *frequency == 0);
+    let stem_frequency = |word: &Word| found.stem_frequencies.get(&word.text).copied().unwrap_or(0);
+    let mut suspects: Vec<_> = absent_words
+        .map(|(word, _)| (word, stem_frequency(word)))
+        .collect();
+    suspects.retain(|(_, frequency)| *frequency == 0 || translation.words.len() <= WORDS_MAX);
+    spellings.corrections = typos::correct(source, &suspects).await?;
+    // If it stays, it is the first to be corrected should no row have all the words.
+    for (word, frequency) in &mut words {
+        let is_corrected = spellings
+            .corrections
+            .iter()
+            .any(|correction| correction.word == *word);
+        *frequency = (*frequency).max(u64::from(!is_corrected && stem_frequency(word) > 0));
+    }
+    if !spellings.variants.is_empty()
+        || !spellings.corrections.is_empty()
+        || !spellings.short_attributes.is_empty()
+    {
         prepared = PreparedSubquery::bind_with(subquery, schema, &spellings, compute).await?;
     }
-    Ok((prepared, Lookups { spellings, words }))
+    Ok((
+        prepared,
+        Lookups {
+            spellings,
+            words,
+            ideal_score: found.ideal_score,
+        },
+    ))
 }
 
 /// Binds a search that found no row with all its words once more, if a typo spells another word. Only the words beside it show that.
@@ -70,6 +103,7 @@ pub(super) async fn bind_with_rare_word_corrected<'a>(
     let Lookups {
         mut spellings,
         words,
+        ..
     } = lookups;
     if !prepared
         .translation
@@ -99,15 +133,22 @@ async fn has_full_match(source: &Source, prepared: &PreparedSubquery<'_>) -> Res
     else {
         return Ok(false);
     };
-    let bound = query::bind(&query, &source.schema)?.with_tiers(tiers, &source.schema)?;
-    // The best row is found, and not read.
-    let bound = BoundQuery {
-        offset: 1,
-        limit: 0,
-        ..bound
-    };
-    Ok(root::find_rows(source, &query, &Arc::new(bound))
-        .await?
-        .stats
-        .has_full_match)
+    for member in source.members() {
+        let bound = query::bind(&query, &member.schema)?.with_tiers(tiers, &member.schema)?;
+        // The best row is found, and not read.
+        let bound = Arc::new(BoundQuery {
+            offset: 1,
+            limit: 0,
+            ..bound
+        });
+        if root::find_rows(member, &query, &bound)
+            .await?
+            .stats
+            .n_full_matches
+            > 0
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

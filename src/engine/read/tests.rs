@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::output::{self, ScanStats};
 use super::source::Source;
-use super::{fetch, search};
+use super::{by_id, search};
 use crate::error::{Code, Result};
 use crate::filter::{self, RowMask, Target};
 use crate::lsm::{Segment, Tail};
@@ -225,6 +225,9 @@ impl World {
             compute: Arc::new(ComputePool::new(2).expect("threads start")),
             cache: cache(Arc::clone(&bucket)),
             tenants: None,
+            name: None,
+            others: Arc::default(),
+            statistics: None,
             plan: None,
             miss_rate: DEFAULT_MISS_RATE,
             recall_floor: Arc::default(),
@@ -275,6 +278,9 @@ impl World {
             compute: Arc::clone(compute),
             cache,
             tenants: None,
+            name: None,
+            others: Arc::default(),
+            statistics: None,
             plan: None,
             miss_rate: DEFAULT_MISS_RATE,
             recall_floor: Arc::default(),
@@ -551,7 +557,7 @@ async fn fetch_by_id_returns_the_live_versions_in_segments() {
         .values()
         .map(|attribute| attribute.id)
         .collect();
-    let documents = fetch::documents(&spread.segments, &spread.live_masks, &ids, &attrs).await;
+    let documents = by_id::documents(&spread.segments, &spread.live_masks, &ids, &attrs).await;
     let documents = documents.expect("documents");
     let n_live: usize = spread
         .live_masks

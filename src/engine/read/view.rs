@@ -13,11 +13,12 @@ use crate::boxed;
 use crate::error::Result;
 use crate::lsm::SegmentId;
 use crate::lsm::state::Lifecycle;
-use crate::namespace::{Namespace, ReportDue, View, degraded, not_found};
+use crate::namespace::{Namespace, Period, ReportDue, View, degraded, not_found};
 use crate::query::cursor::Cursor;
-use crate::query::reply::{Coverage, QueryResponse};
-use crate::query::request::QueryRequest;
+use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
+use crate::query::request::{QueryRequest, Subquery};
 use crate::telemetry::Span;
+use crate::types::NamespaceSchema;
 use crate::types::system::Cutoffs;
 
 /// Runs a request on one view, without the `skipped_segments` segments, unless the result cache has its result.
@@ -56,31 +57,18 @@ pub(super) async fn run_view(
         check_unindexed_scan(&subqueries, view)?;
     }
     drop(planning);
-    let visibility = if skipped_segments.is_empty() {
-        namespace.visibility(view, cutoffs).await?
-    } else {
-        let live_masks = namespace.live_rows_without(view, skipped_segments).await?;
-        namespace.hide(view, live_masks, cutoffs).await?
-    };
     let degraded = degraded(view, skipped_segments);
     let n_skipped = degraded
         .as_ref()
         .map_or(0, |lost| lost.segments.len() as u64);
-    let period = visibility.period;
-    let mut source = Source::new(view, visibility, shared)
-        .with_plan(request.plan)
-        .with_target_recall(request.target_recall)
-        .with_explanations(request.explain_rows);
-    // Explanations count the work of one server.
-    if !request.explain_rows {
-        source.spread = Spread::new(namespace, view);
-    }
-    if subqueries.iter().any(|query| query.translation.is_some()) {
-        source.thesaurus = namespace.thesaurus(view).await?;
-    }
-    if let Some(row_policy) = &request.policy {
-        source = policy::restrict(source, row_policy, schema).await?;
-    }
+    let opening = open_source(
+        request,
+        namespace,
+        view,
+        (cutoffs, skipped_segments),
+        schema,
+    );
+    let (source, period) = opening.await?;
     let SubqueryOutput {
         result: (found, reports),
         next: next_page,
@@ -88,7 +76,7 @@ pub(super) async fn run_view(
     } = if request.explain {
         let plan = explain::plan::describe(&source, view.seq, request, &subqueries).await?;
         SubqueryOutput {
-            result: (vec![plan], Vec::new()),
+            result: (vec![SubqueryResult::Plan(plan)], Vec::new()),
             next: None,
             stats: ScanStats::default(),
         }
@@ -141,4 +129,39 @@ pub(super) async fn run_view(
             .put(key, request, view, period, &response);
     }
     Ok(response)
+}
+
+/// Finds the rows of a view that a request may see, and the period in which they stay the same. `schema` is the one that it may see.
+pub(super) async fn open_source(
+    request: &QueryRequest,
+    namespace: &Arc<Namespace>,
+    view: &Arc<View>,
+    (cutoffs, skipped_segments): (Cutoffs, &BTreeSet<SegmentId>),
+    schema: Arc<NamespaceSchema>,
+) -> Result<(Source, Period)> {
+    let visibility = if skipped_segments.is_empty() {
+        namespace.visibility(view, cutoffs).await?
+    } else {
+        let live_masks = namespace.live_rows_without(view, skipped_segments).await?;
+        namespace.hide(view, live_masks, cutoffs).await?
+    };
+    let period = visibility.period;
+    let mut source = Source::new(view, visibility, &namespace.shared)
+        .with_plan(request.plan)
+        .with_target_recall(request.target_recall)
+        .with_explanations(request.explain_rows);
+    // Explanations count the work of one server.
+    if !request.explain_rows {
+        source.spread = Spread::new(namespace, view);
+    }
+    let has_search_box =
+        |subquery: &Subquery| matches!(subquery, Subquery::Search(query) if query.search.is_some());
+    if request.subqueries.iter().any(has_search_box) {
+        source.thesaurus = namespace.thesaurus(view).await?;
+    }
+    if let Some(row_policy) = &request.policy {
+        source = policy::restrict(source, row_policy).await?;
+    }
+    source.schema = schema;
+    Ok((source, period))
 }

@@ -186,6 +186,7 @@ impl Node {
             rank_by: RankBy::Id,
             limit: 100,
             per: None,
+            refinement: None,
             offset: 0,
             paging: Paging::Off,
             filter: None,

@@ -296,6 +296,7 @@ async fn fsck_reports_whether_quarantined_objects_are_still_corrupt() {
         rank_by: RankBy::Id,
         limit: 100,
         per: None,
+        refinement: None,
         offset: 0,
         paging: Paging::Off,
         filter: None,

@@ -126,6 +126,7 @@ fn all() -> Query {
         rank_by: RankBy::Id,
         limit: 10_000,
         per: None,
+        refinement: None,
         offset: 0,
         paging: Paging::Off,
         filter: None,

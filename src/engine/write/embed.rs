@@ -195,7 +195,7 @@ pub(crate) fn bind_draft(
         return bind::bind(schema, batch, now, format_level);
     }
     let batch = identify_models(&shared.models, schema, batch.clone())?;
-    let plan = EmbeddingPlan::new(schema, &batch, now)?;
+    let plan = EmbeddingPlan::new(schema, &batch, now, format_level)?;
     let _memory = shared
         .work_memory
         .growth
@@ -278,7 +278,12 @@ fn plan(
     batch: WriteBatch,
 ) -> Result<(EmbeddingPlan, WriteBatch)> {
     let batch = identify_models(&shared.models, schema, batch)?;
-    let plan = EmbeddingPlan::new(schema, &batch, shared.clock.now())?;
+    let plan = EmbeddingPlan::new(
+        schema,
+        &batch,
+        shared.clock.now(),
+        shared.options.format_level,
+    )?;
     if plan.schema != *schema {
         super::group::check_level(&plan.schema, shared.options.format_level)?;
     }

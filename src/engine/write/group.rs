@@ -479,6 +479,7 @@ pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result
         return Ok(());
     }
     let features = match level {
+        NamespaceSchema::DERIVED_TERMS_LEVEL => "attributes with the tokenizer `multilingual_v2`",
         NamespaceSchema::TENANT_LEVEL => "tenant attributes",
         NamespaceSchema::STOPWORDS_LEVEL => "the stop words of this language",
         NamespaceSchema::EMBEDDINGS_LEVEL if schema.has_embeddings() => "embeddings",

@@ -89,7 +89,6 @@ async fn write_sample(
 fn schema(model: Option<EmbedSpec>) -> SchemaSpec {
     let full_text_options = FullTextChange {
         stemming: Some(true),
-        remove_stopwords: Some(true),
         ..FullTextChange::default()
     };
     let title = AttributeSpec {

@@ -109,7 +109,7 @@ async fn admit(caller: &Caller, permission: Permission, parts: &mut Parts) -> Re
     match permission {
         Permission::Public | Permission::Key => {}
         Permission::InPath(action) => {
-            let tenant = caller.admit(path_namespace(parts).await?, action)?;
+            let tenant = caller.enter(path_namespace(parts).await?, action).await?;
             parts.extensions.insert(tenant);
         }
         Permission::InBody(action) => {

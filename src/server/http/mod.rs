@@ -4,6 +4,7 @@
 //! the service keeps private. Read `routes.rs` first, then `data_plane.rs`; errors become responses only in `error.rs`.
 
 mod admin;
+mod aliases;
 mod authorize;
 mod body;
 mod browser;

@@ -10,6 +10,7 @@ use axum::routing::any;
 use elacsym_api::Action::{Inspect, Maintain, Manage, Read, Write};
 #[cfg(test)]
 use elacsym_api::wire::{
+    admin::aliases::{AliasRequest, AliasView, Aliases},
     admin::keys::{AuditLog, KeyQuotasUpdate, KeyQuotasView, KeyRequest, KeyView, Keys, Rotation},
     admin::replication::{Replicas, ReplicationReply},
     admin::tenants::{
@@ -58,8 +59,8 @@ use super::paths::*;
 use super::permission::Permission::{InBody, InPath, Key, Operator, Owner, Public};
 use super::table::{Route, Table};
 use super::{
-    AppState, admin, bulk, console, data_plane, documents, embeddings, history, iceberg, keys,
-    maintenance, mcp, openapi, operations, process, stream, unserved, vecstore,
+    AppState, admin, aliases, bulk, console, data_plane, documents, embeddings, history, iceberg,
+    keys, maintenance, mcp, openapi, operations, process, stream, unserved, vecstore,
 };
 
 /// All routes that have a handler, sorted by path.
@@ -328,6 +329,18 @@ fn table() -> Table {
         GET VERSIONS, InPath(Inspect), history::versions, "documentHistory", "Lists the recent writes of a document (extension)." {
             .query("limit", &range(1, 1_000)).query("since_seq", &at_least(0)).reply::<VersionsReply>(200)
         }
+        GET ALIASES, Key, aliases::list, "aliases", "Lists the aliases of the namespaces that the key may read (extension)." {
+            .query("cursor", &text()).query("page_size", &range(1, 1_000)).reply::<Aliases>(200)
+        }
+        GET ALIAS, Key, aliases::get, "alias", "Names the namespace that an alias stands for (extension)." {
+            .reply::<AliasView>(200)
+        }
+        PUT ALIAS, InBody(Manage), aliases::put, "putAlias", "Creates an alias, or switches it for all servers at once (extension)." {
+            .body::<AliasRequest>().reply::<AliasView>(200)
+        }
+        DELETE ALIAS, InBody(Manage), aliases::delete, "deleteAlias", "Deletes an alias, and leaves its namespace (extension)." {
+            .reply::<Status>(200)
+        }
         GET ICEBERG_CONFIG, Key, iceberg::config, "icebergConfig", "Returns the configuration of a client (Iceberg)." {
             .query("warehouse", &text()).reply::<Map<String, Value>>(200)
         }
@@ -403,7 +416,7 @@ fn table() -> Table {
         GET REPLICAS, Operator, admin::replicas, "replicas", "Lists the servers of the bucket with their status (admin)." {
             .reply::<Replicas>(200)
         }
-        GET AUDIT, Operator, admin::audit, "audit", "Lists the changes to keys and tenants, newest first (admin)." {
+        GET AUDIT, Operator, admin::audit, "audit", "Lists the changes to keys, tenants and aliases, newest first (admin)." {
             .query("cursor", &text()).query("page_size", &range(1, 1_000)).reply::<AuditLog>(200)
         }
         GET KEYS, Operator, keys::list, "keys", "Lists the stored API keys (admin)." {

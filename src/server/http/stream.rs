@@ -103,7 +103,7 @@ pub(super) async fn socket(Namespace(name): Namespace, upgrade: Upgrade) -> Resp
     upgrade.serve(move |caller, start_time, payload| {
         let name = name.clone();
         async move {
-            let tenant = caller.admit(name, Action::Read)?;
+            let tenant = caller.enter(name, Action::Read).await?;
             let (mut body, _reservation) = payload.parse(parse_query).await?;
             let response = run_query(&tenant, &mut body).await?;
             let elapsed_ms = start_time.elapsed_ms(caller.service());

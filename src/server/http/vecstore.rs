@@ -40,9 +40,10 @@ pub(super) struct Target {
 
 impl Target {
     /// Admits the request to the namespace of its body, if there is one.
-    fn admit(self, name: Option<NamespaceName>) -> Result<Tenant> {
+    async fn admit(self, name: Option<NamespaceName>) -> Result<Tenant> {
         self.caller
-            .admit(name.unwrap_or(self.default_name), self.action)
+            .enter(name.unwrap_or(self.default_name), self.action)
+            .await
     }
 }
 
@@ -81,7 +82,7 @@ pub(super) async fn upsert(
 ) -> Reply<Json<Value>> {
     let (batch, name) = writer.parse(payload, wire::parse_upsert).await?;
     match writer
-        .commit_records(&target.admit(name)?, batch)
+        .commit_records(&target.admit(name).await?, batch)
         .await?
         .failures
         .pop()
@@ -99,8 +100,12 @@ pub(super) async fn batch_upsert(
 ) -> Reply<Json<Value>> {
     let (batch, name) = writer.parse(payload, wire::parse_records).await?;
     let labels = labels(&batch);
-    let outcome =
-        existing(writer.commit_records(&target.admit(name)?, batch).await)?.unwrap_or_default();
+    let outcome = existing(
+        writer
+            .commit_records(&target.admit(name).await?, batch)
+            .await,
+    )?
+    .unwrap_or_default();
     let n_inserted = outcome.rows_upserted.unwrap_or(0);
     Ok(Json(
         json!({"inserted": n_inserted, "updated": 0, "errors": wire::failure_messages(&labels, outcome)}),
@@ -117,8 +122,12 @@ pub(super) async fn batch_execute(
 ) -> Reply<Json<BatchReply>> {
     let (batch, name) = writer.parse(payload, wire::parse_operations).await?;
     let labels = labels(&batch);
-    let outcome = existing(writer.commit_records(&target.admit(name)?, batch).await)?
-        .unwrap_or_else(|| missing_namespace_outcome(labels.len()));
+    let outcome = existing(
+        writer
+            .commit_records(&target.admit(name).await?, batch)
+            .await,
+    )?
+    .unwrap_or_else(|| missing_namespace_outcome(labels.len()));
     Ok(Json(BatchReply::new(
         &labels,
         outcome,
@@ -185,7 +194,9 @@ async fn apply(
     PathName(id): PathName,
     payload: Payload,
 ) -> Reply<Json<Value>> {
-    let tenant = target.admit(writer.parse(payload, wire::parse_namespace).await?)?;
+    let tenant = target
+        .admit(writer.parse(payload, wire::parse_namespace).await?)
+        .await?;
     let document = Document {
         id: RawValue::id_of_text(&id),
         attributes: Vec::new(),
@@ -210,13 +221,15 @@ async fn apply(
 
 /// `POST /v1/compact`.
 pub(super) async fn compact(target: Target, payload: Payload) -> Reply<Json<VecStoreCompaction>> {
-    let tenant = target.admit(payload.parse(wire::parse_namespace).await?.0)?;
+    let tenant = target
+        .admit(payload.parse(wire::parse_namespace).await?.0)
+        .await?;
     Ok(Json(tenant.compact().await?))
 }
 
 /// `GET /v1/stats`.
 pub(super) async fn stats(target: Target) -> Reply<Json<VecStoreStats>> {
-    Ok(Json(target.admit(None)?.record_stats().await?))
+    Ok(Json(target.admit(None).await?.record_stats().await?))
 }
 
 /// The variants of a query.
@@ -235,7 +248,7 @@ async fn run(target: Target, payload: Payload, mode: Mode) -> Result<QueryRespon
         explain_rows: mode == Mode::Explanations,
         ..request
     };
-    target.admit(name)?.query_records(&mut request).await
+    target.admit(name).await?.query_records(&mut request).await
 }
 
 async fn respond(
@@ -288,7 +301,7 @@ pub(super) async fn estimate(target: Target, payload: Payload) -> Reply<Json<Est
         let ((request, name), _reservation) = payload
             .parse(|body, meter| wire::parse_query(body, meter, false))
             .await?;
-        Ok(existing(target.admit(name)?.estimate(&request).await)?.unwrap_or_default())
+        Ok(existing(target.admit(name).await?.estimate(&request).await)?.unwrap_or_default())
     };
     Ok(Json(EstimateReply::new(estimate.await)?))
 }

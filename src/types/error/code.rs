@@ -26,6 +26,10 @@ macro_rules! codes {
 }
 
 codes! {
+    /// The alias no longer stands for the expected namespace.
+    AliasChanged => "alias_changed",
+    /// The alias does not exist.
+    AliasNotFound => "alias_not_found",
     /// `as_of` lies beyond the end of the log.
     AsOfNotReached => "as_of_not_reached",
     /// A backup of this name exists.

@@ -27,15 +27,18 @@ pub enum Tokenizer {
     /// suffixes without a space.
     CjkBigram,
     /// Folds equivalent characters, then splits on Unicode word boundaries; scripts without spaces become unigrams and
-    /// bigrams. An Elacsym extension, and the default for new attributes.
+    /// bigrams. An Elacsym extension.
     MultilingualV1,
     /// No splitting: each list element is a token.
     PreTokenizedArray,
+    /// As `MultilingualV1`, but folds more characters, and indexes words as written beside their stems, the parts of identifiers and
+    /// the endings of compounds. An Elacsym extension, and the default for new attributes.
+    MultilingualV2,
 }
 
 impl Tokenizer {
     /// All variants.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::WordV0,
         Self::WordV1,
         Self::WordV2,
@@ -43,6 +46,7 @@ impl Tokenizer {
         Self::WordV4,
         Self::CjkBigram,
         Self::MultilingualV1,
+        Self::MultilingualV2,
         Self::PreTokenizedArray,
     ];
 
@@ -56,8 +60,14 @@ impl Tokenizer {
             Self::WordV4 => "word_v4",
             Self::CjkBigram => "cjk_bigram",
             Self::MultilingualV1 => "multilingual_v1",
+            Self::MultilingualV2 => "multilingual_v2",
             Self::PreTokenizedArray => "pre_tokenized_array",
         }
+    }
+
+    /// Whether it folds equivalent characters, and searches scripts without spaces by bigrams.
+    pub fn is_multilingual(self) -> bool {
+        matches!(self, Self::MultilingualV1 | Self::MultilingualV2)
     }
 }
 
@@ -181,6 +191,22 @@ impl Default for Analysis {
     }
 }
 
+impl Analysis {
+    /// Whether an index has both the words as they are written and their stems.
+    pub fn has_both_forms(&self) -> bool {
+        self.stemming && self.tokenizer == Tokenizer::MultilingualV2
+    }
+
+    /// The analysis that yields the least changed words which an index has.
+    #[must_use]
+    pub fn as_written(&self) -> Self {
+        Self {
+            stemming: self.stemming && !self.has_both_forms(),
+            ..*self
+        }
+    }
+}
+
 /// A finite number that is compared and hashed by its bits.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -226,6 +252,15 @@ impl Default for FullText {
 }
 
 impl FullText {
+    /// The settings of a new attribute, with the newest tokenizer that a format level allows.
+    pub fn at_level(format_level: u16) -> Self {
+        let mut settings = Self::default();
+        if format_level >= NamespaceSchema::DERIVED_TERMS_LEVEL {
+            settings.analysis.tokenizer = Tokenizer::MultilingualV2;
+        }
+        settings
+    }
+
     /// Validates the combination of options. Errors: a description of the problem.
     pub fn check(&self) -> Result<(), String> {
         let Analysis {

@@ -78,6 +78,14 @@ pub const COMPUTE_ATTRIBUTES_MAX: usize = 256;
 pub const RECALL_SEARCHES_MAX: usize = 1_000;
 /// Maximum number of subqueries in one request (the public API's limit).
 pub const SUBQUERIES_MAX: usize = 16;
+/// Namespaces that a query reads besides its own.
+pub const OTHER_NAMESPACES_MAX: usize = 15;
+/// Rows that stand for one query vector.
+pub const EXAMPLE_ROWS_MAX: usize = 256;
+/// Rows that a query with `diversity` chooses from.
+pub const DIVERSITY_CANDIDATES_MAX: usize = 1_000;
+/// Aliases of one namespace.
+pub const ALIASES_MAX: usize = 32;
 /// Largest request body, in bytes, as sent and decoded: one request is one slot until larger requests are
 /// split into parts.
 pub const REQUEST_BODY_BYTES_MAX: usize = 256 << 20;

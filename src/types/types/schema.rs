@@ -140,13 +140,18 @@ impl NamespaceSchema {
     /// The format level that introduced the tenant attribute.
     pub const TENANT_LEVEL: u16 = 11;
 
+    /// The format level that introduced the tokenizer `multilingual_v2`.
+    pub const DERIVED_TERMS_LEVEL: u16 = 12;
+
     /// The format level that a reader must support: an older one would return hidden documents, or take the schema for damage.
     pub fn level(&self) -> u16 {
         let mut texts = self
             .attributes
             .values()
             .filter_map(|attribute| attribute.full_text);
-        if self.tenant().is_some() {
+        if (texts.clone()).any(|text| text.analysis.tokenizer == super::Tokenizer::MultilingualV2) {
+            Self::DERIVED_TERMS_LEVEL
+        } else if self.tenant().is_some() {
             Self::TENANT_LEVEL
         } else if texts.any(|text| {
             text.analysis.remove_stopwords && text.analysis.language.has_later_stopwords()
@@ -222,6 +227,16 @@ impl NamespaceSchema {
     /// Whether a model fills any attribute.
     pub fn has_embeddings(&self) -> bool {
         self.embeddings().next().is_some()
+    }
+
+    /// The vector attribute of a request that names none: the first primary embedding, or else the first vector.
+    pub fn default_vector(&self) -> Option<&str> {
+        let primary = self
+            .embeddings()
+            .find(|(_, embedding)| !embedding.is_secondary);
+        primary
+            .map(|(name, _)| name)
+            .or_else(|| self.vectors().first().map(|(name, _)| *name))
     }
 
     /// The embeddings of a text attribute, each with the name of its vector attribute.

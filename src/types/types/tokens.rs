@@ -1,5 +1,6 @@
 //! Analyzed text.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,48 @@ pub struct Occurrence {
     pub position: usize,
     /// The symbols right before and after it.
     pub symbols: Symbols,
+}
+
+/// A kind of term that is indexed beside a word, at its position. It begins with a control character, which no word does, and does not
+/// count towards the length of its text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Derivation {
+    /// The stem.
+    Stem = 1,
+    /// A part of an identifier.
+    Part = 2,
+    /// The word or its stem, backwards.
+    Ending = 3,
+}
+
+impl Derivation {
+    /// The kind of a term; `None` for a word as it is written.
+    pub fn of(term: impl AsRef<[u8]>) -> Option<Self> {
+        let first_byte = *term.as_ref().first()?;
+        [Self::Stem, Self::Part, Self::Ending]
+            .into_iter()
+            .find(|kind| *kind as u8 == first_byte)
+    }
+
+    /// Leaves only the mark of this kind in a buffer.
+    pub fn begin(self, term: &mut String) {
+        term.clear();
+        term.push(char::from(self as u8));
+    }
+
+    /// The term of this kind with a text.
+    pub fn term(self, text: &str) -> String {
+        format!("{}{text}", char::from(self as u8))
+    }
+
+    /// The letters of a term, without its mark and in reading order.
+    pub fn letters(term: &str) -> Cow<'_, str> {
+        match Self::of(term) {
+            None => term.into(),
+            Some(Self::Stem | Self::Part) => term[1..].into(),
+            Some(Self::Ending) => term[1..].chars().rev().collect(),
+        }
+    }
 }
 
 /// The tokens of a query.
@@ -78,12 +121,22 @@ impl QueryTokens {
     }
 }
 
-/// The tokens, separated by spaces, with `*` after the prefix.
+/// The tokens, separated by spaces, with `*` after the prefix. A stem has `~` before it, and a part or an ending `*`.
 impl fmt::Display for QueryTokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let exact_tokens = self.tokens.iter().map(|(_, token)| token.to_string());
+        let spell = |term: &str, is_prefix: bool| {
+            let (before, is_open) = match Derivation::of(term) {
+                None => ("", is_prefix),
+                Some(Derivation::Stem) => ("~", is_prefix),
+                Some(Derivation::Part) => ("*", is_prefix),
+                Some(Derivation::Ending) => ("*", false),
+            };
+            let after = if is_open { "*" } else { "" };
+            format!("{before}{}{after}", Derivation::letters(term))
+        };
+        let exact_tokens = self.tokens.iter().map(|(_, token)| spell(token, false));
         let words: Vec<String> = exact_tokens
-            .chain(self.prefix.iter().map(|(_, prefix)| format!("{prefix}*")))
+            .chain(self.prefix.iter().map(|(_, prefix)| spell(prefix, true)))
             .collect();
         f.write_str(&words.join(" "))
     }

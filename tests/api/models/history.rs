@@ -39,7 +39,7 @@ async fn branches_copies_and_restores_keep_the_vectors_and_go_on_embedding() {
             "/v2/namespaces/old",
             json!({"copy_from_namespace": "t"}),
             400,
-            "`wal.format_level` 7",
+            "`wal.format_level` 12",
         )
         .await;
 }

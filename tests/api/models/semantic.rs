@@ -41,7 +41,7 @@ async fn weight_moves_the_ranking_from_words_to_meaning() {
     assert_eq!(rig.ids(search("ships", false)).await, [3, 1]);
     assert_eq!(provider.take_texts(), NO_TEXTS);
     rig.in_every_place(async |rig| {
-        assert_eq!(rig.ids(search("ships", true)).await, [3, 2, 1, 4]);
+        assert_eq!(rig.ids(search("ships", true)).await, [3, 1, 2, 4]);
         assert_eq!(rig.ids(search("ships", 1)).await, [2, 3, 1, 4]);
     })
     .await;
@@ -117,7 +117,7 @@ async fn filters_pages_facets_highlights_plans_and_reranking_work_with_it() {
     let page = with(
         json!({"filters": ["n", "Lt", 4], "offset": 1, "limit": 2, "facets": ["n"], "compute_attributes": {"h": ["Highlight", "text"]}, "explain": true}),
     );
-    let expected = json!({"rows": [{"id": 2}, {"id": 1}], "total": 3, "facets": {"n": {"distinct": 3}}, "search": {"understood": "text:ships"}});
+    let expected = json!({"rows": [{"id": 1}, {"id": 2}], "total": 3, "facets": {"n": {"distinct": 3}}, "search": {"understood": "text:ships"}});
     assert_includes(&rig.query(page).await, expected);
     let reranked = with(
         json!({"include_attributes": ["text"], "rerank_by": {"model": "ranker", "attribute": "text", "query": "hills"}}),
@@ -190,4 +190,61 @@ async fn required_words_keep_their_synonyms_variants_and_corrections_at_every_we
         }
     })
     .await;
+}
+
+/// Writes texts with vectors at these cosine distances from that of `question`.
+async fn start_with_distances(question: &str, rows: &[(&str, f64)]) -> (Rig, Provider) {
+    let ((rig, provider), near) = (start().await, vector_of(question));
+    let mut across = vec![0.0; near.len()];
+    (across[0], across[1]) = (near[1], -near[0]);
+    let unit =
+        |vector: &[f64], dim: usize| vector[dim] / vector.iter().map(|x| x * x).sum::<f64>().sqrt();
+    let rows = (1..).zip(rows).map(|(id, (text, distance))| {
+        let (sin, cos) = (1.0 - distance).acos().sin_cos();
+        let vector = (0..near.len()).map(|dim| cos * unit(&near, dim) + sin * unit(&across, dim));
+        json!({"id": id, "text": text, "embed_text": Value::from_iter(vector), "doc": id / 2})
+    });
+    rig.write(json!({"schema": schema(MODEL), "upsert_rows": Value::from_iter(rows)}))
+        .await;
+    (rig, provider)
+}
+
+#[tokio::test]
+async fn poor_match_of_words_does_not_beat_a_good_one_by_meaning() {
+    let question = "how do I get my money back";
+    let rows = [
+        (
+            "Purchases can be refunded within thirty days of delivery.",
+            0.55,
+        ),
+        ("Get the back door key from the porter.", 0.78),
+        ("The office is closed on public holidays.", 0.97),
+    ];
+    let (rig, _provider) = start_with_distances(question, &rows).await;
+    assert_eq!(rig.ids(search(question, true)).await, [1, 2, 3]);
+    let mut near_only = search(question, true);
+    near_only["max_distance"] = 0.6.into();
+    assert_eq!(rig.ids(near_only).await, [1, 2]);
+    let mut grouped = search(question, true);
+    grouped["limit"] = json!({"total": 9, "per": {"attributes": ["doc"], "limit": 1}});
+    grouped["include_attributes"] = json!(["doc"]);
+    assert_eq!(rig.ids(grouped).await, [1, 2]);
+}
+
+#[tokio::test]
+async fn all_rows_with_a_rare_code_come_before_those_that_only_look_like_it() {
+    let long_text = format!(
+        "{} It then reports E4021.",
+        "The pump may stop for many reasons.".repeat(20)
+    );
+    let rows = [
+        ("E4022 means no paper", 0.2),
+        ("E5021 means no ink", 0.22),
+        ("E4021", 0.25),
+        ("Error E4012", 0.3),
+        (&long_text, 0.8),
+        ("Lunch", 0.9),
+    ];
+    let (rig, _provider) = start_with_distances("E4021", &rows).await;
+    assert_eq!(rig.ids(search("E4021", true)).await[..2], [3, 5]);
 }

@@ -15,7 +15,7 @@ async fn query_with(rig: &Rig, mut query: Value, filter: Value) -> Value {
     rig.query(query).await
 }
 
-pub(super) async fn post_with_key(app: &axum::Router, key: &str, path: &str, body: Value) -> Value {
+pub(crate) async fn post_with_key(app: &axum::Router, key: &str, path: &str, body: Value) -> Value {
     let mut sent = request("POST", path, body.to_string());
     let value = format!("Bearer {key}").parse().expect("a header");
     sent.headers_mut().insert(header::AUTHORIZATION, value);

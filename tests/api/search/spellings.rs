@@ -78,7 +78,8 @@ async fn accents_and_punctuation_are_found_in_a_dictionary_too_large_to_read_who
     for (text, expected) in [
         ("creme uber node", vec![0]),
         ("nodejs crem*", vec![0]),
-        ("js", vec![]),
+        ("js", vec![0]),
+        ("ode", vec![]),
     ] {
         let search = json!({"query": text, "operator": "and", "typos": false});
         assert_eq!(ranked(&rig, search).await, expected, "{text}");
@@ -223,7 +224,11 @@ async fn variant_that_only_deleted_rows_have_is_not_reported() {
             .await["search"]["understood"]
             .to_string()
     };
-    assert!(understood().await.contains("secret.name"));
+    assert!(
+        understood().await.contains("t:*secret"),
+        "{}",
+        understood().await
+    );
     rig.write(json!({"deletes": [0]})).await;
     assert_eq!(understood().await, "\"t:creme t:secret\"");
 }

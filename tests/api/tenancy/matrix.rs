@@ -38,6 +38,9 @@ fn rule(route: &Route) -> (Level, bool) {
         ) => (Nobody, false),
         ("GET", "/livez" | "/ready" | "/readyz" | "/health" | "/metrics") => (Nobody, false),
         ("GET", "/v1/namespaces" | "/v1/limits" | "/admin/tiers") => (Stranger, false),
+        // `aliases.rs` checks what each key sees.
+        ("GET", "/v1/aliases" | "/v1/aliases/{name}") => (Stranger, false),
+        ("PUT" | "DELETE", "/v1/aliases/{name}") => (Admin, false),
         ("GET", "/iceberg/v1/namespaces/{name}/tables/{ns}") => (Reader, false),
         (
             "GET",
@@ -112,6 +115,7 @@ fn request_for(route: &Route, namespace: &str) -> (String, Value) {
     let path = route
         .path
         .replace("/namespaces/{name}", "/namespaces/default")
+        .replace("/aliases/{name}", &format!("/aliases/{namespace}.alias"))
         .replace("{ns}", namespace)
         .replace("{id}", "2")
         .replace("{name}", "x")
@@ -126,9 +130,13 @@ fn request_for(route: &Route, namespace: &str) -> (String, Value) {
         "query" | "explain_query" if route.path.contains("{ns}") => all_rows(),
         "query" | "query-explain" | "query-estimate" => json!({"vector": [1, 0], "limit": 5}),
         "recall" => json!({"include_ground_truth": true}),
+        // The alias would be its own namespace, which is refused after the permission is checked.
+        name if name.ends_with(".alias") => json!({"namespace": name}),
         _ => json!({}),
     };
-    let takes_parameter = !route.path.contains("/namespaces") && !route.path.contains("/admin/");
+    let takes_parameter = !["/namespaces", "/admin/", "/aliases"]
+        .iter()
+        .any(|part| route.path.contains(part));
     let is_export = route.path == "/v1/vectors/{ns}" && route.method == "GET";
     (
         if takes_parameter && !is_export {
@@ -206,7 +214,10 @@ async fn every_route_enforces_the_access_matrix_for_each_role_and_tenant_status(
             let (server, callers) = stage(&issuer).await;
             server.set_status("acme-1", status).await;
             let ((needed, is_change), method) = (rule(route), route.method.as_str());
-            let has_status = needed > Level::Stranger && !route.path.contains("/admin/");
+            let has_status = needed > Level::Stranger
+                && !["/admin/", "/aliases"]
+                    .iter()
+                    .any(|part| route.path.contains(part));
             let is_blocked = has_status
                 && (matches!(status, "suspended" | "pending_deletion")
                     || (status == "read_only" && is_change));

@@ -1,6 +1,7 @@
 //! Keys, tokens, quotas, statuses, usage and connections, on servers that require a key and share a manual clock.
 
 mod admin;
+mod aliases;
 mod browsers;
 mod claims;
 mod commands;

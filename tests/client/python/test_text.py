@@ -72,7 +72,7 @@ def full_text_settings_are_read_and_updated(fixture: Fixture) -> None:
     told = ns.schema()["title"].to_dict()["full_text_search"]
     expected = {"k1", "b", "k3", "language", "stemming", "remove_stopwords", "ascii_folding", "case_sensitive"}
     equal(set(told), expected | {"max_token_length", "tokenizer"})
-    equal((told["tokenizer"], told["stemming"], told["k1"]), ("multilingual_v1", True, 1.2))
+    equal((told["tokenizer"], told["stemming"], told["k1"]), ("multilingual_v2", True, 1.2))
     equal(len(ns.query(rank_by=("title", "BM25", "the"), limit=5).rows), 0, "a stop word")
     ns.update_schema(schema={"title": {"type": "string", "full_text_search": {"remove_stopwords": False}}})
     equal(found(ns.query(rank_by=("title", "BM25", "the"), limit=5)), [3, 1], "it is none any more")

@@ -11,6 +11,7 @@ mod loaded;
 mod noted;
 mod partitioned;
 mod story;
+mod worded;
 mod world;
 
 use std::collections::BTreeMap;
@@ -26,8 +27,8 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 13] = [
-    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13",
+const VERSIONS: [&str; 14] = [
+    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13", "v14",
 ];
 
 /// The stores from `first` on.
@@ -71,6 +72,10 @@ impl Golden {
         if level >= vector_index::TREE_LEVEL {
             steps.extend(partitioned::steps());
             questions.extend(partitioned::questions());
+        }
+        if level >= NamespaceSchema::DERIVED_TERMS_LEVEL {
+            steps.extend(worded::steps());
+            questions.extend(worded::questions());
         }
         let bucket = Folder::of(&Objects::new());
         bucket.name_it().await;

@@ -111,6 +111,7 @@ fn questions() -> Vec<Query> {
         rank_by: RankBy::Id,
         limit: 10_000,
         per: None,
+        refinement: None,
         offset: 0,
         paging: Paging::Off,
         filter: None,

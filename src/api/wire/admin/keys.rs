@@ -3,10 +3,11 @@
 use serde::Serialize;
 use serde_json::Value;
 
+use super::aliases::AliasView;
 use super::tenants::{TenantView, TierName, unix_seconds};
 use crate::access::{KeySpec, NewKey, parse_role};
 use crate::error::Result;
-use crate::format::access::{AccessChange, AccessEntry, ApiKey, NamespaceLimit};
+use crate::format::access::{AccessChange, AccessEntry, AliasRecord, ApiKey, NamespaceLimit};
 use crate::runtime::Meter;
 use crate::tenancy::KeyQuotas;
 use crate::types::quota::NAMESPACE_LIMIT_MAX;
@@ -218,7 +219,7 @@ pub struct Keys {
     pub next_cursor: Option<String>,
 }
 
-/// A change to a key or tenant.
+/// A change to a key, a tenant or an alias.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AuditEntry {
@@ -230,7 +231,7 @@ pub struct AuditEntry {
     actor: String,
     /// The call, such as `rotate_key` or `set_status`.
     action: String,
-    /// The name of the key or namespace.
+    /// The name of the key, the namespace or the alias.
     target: String,
     /// The key afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -238,16 +239,30 @@ pub struct AuditEntry {
     /// The tenant afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     namespace: Option<TenantView>,
+    /// The alias afterwards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    alias: Option<AliasView>,
 }
 
 impl From<(u64, AccessEntry)> for AuditEntry {
     fn from((seq, entry): (u64, AccessEntry)) -> Self {
+        let mut alias = None;
         let (target, key, namespace) = match entry.change {
             AccessChange::PutKey(key) => (key.name.clone(), Some(key.into()), None),
             AccessChange::PutTenant(tenant) => {
                 (tenant.id.clone(), None, Some(TenantView::new(tenant, None)))
             }
-            AccessChange::RemoveKey(name) | AccessChange::RemoveTenant(name) => (name, None, None),
+            AccessChange::PutAlias(AliasRecord { name, namespace }) => {
+                alias = Some(AliasView {
+                    name: name.clone(),
+                    namespace,
+                    previous_namespace: None,
+                });
+                (name, None, None)
+            }
+            AccessChange::RemoveKey(name)
+            | AccessChange::RemoveTenant(name)
+            | AccessChange::RemoveAlias(name) => (name, None, None),
         };
         Self {
             seq,
@@ -257,6 +272,7 @@ impl From<(u64, AccessEntry)> for AuditEntry {
             target,
             key,
             namespace,
+            alias,
         }
     }
 }

@@ -1,5 +1,6 @@
-//! The admin API: keys, tenants and the audit log.
+//! The admin API: keys, tenants, aliases and the audit log.
 
+pub mod aliases;
 pub mod keys;
 pub mod page;
 pub mod replication;

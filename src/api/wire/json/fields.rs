@@ -179,7 +179,7 @@ macro_rules! object {
         $(#[doc = $doc:tt])* $(#[schemars $schema:tt])?
         $vis:vis struct $name:ident $(<$life:lifetime>)? {
             $($(#[doc = $field_doc:tt])+ $field_vis:vis $field:ident: $type:ty,)*
-            $(..$base_vis:vis $base:ident: $base_type:ty,)?
+            $(..$base_vis:vis $base:ident: $base_type:ty,)*
             $(@streamed {
                 $($(#[doc = $stream_doc:tt])+ #[schemars $stream_schema:tt] $stream:ident: $stream_type:ty,)*
             })?
@@ -190,7 +190,7 @@ macro_rules! object {
         #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(default) $(, schemars $schema)?)]
         $vis struct $name $(<$life>)? {
             $($(#[doc = $field_doc])+ $field_vis $field: $type,)*
-            $(#[cfg_attr(feature = "schema", schemars(flatten))] $base_vis $base: $base_type,)?
+            $(#[cfg_attr(feature = "schema", schemars(flatten))] $base_vis $base: $base_type,)*
             $($($(#[doc = $stream_doc])+ #[cfg_attr(feature = "schema", schemars $stream_schema)] $stream: $stream_type,)*)?
         }
 
@@ -202,7 +202,7 @@ macro_rules! object {
             impl<'a> Object<'a> for $name $(<$life>)? {
                 fn names() -> Vec<&'static str> {
                     let declared_names = [$(strip_raw_prefix(stringify!($field)),)* $($(stringify!($stream),)*)?];
-                    declared_names.into_iter()$(.chain(<$base_type>::names()))?.collect()
+                    declared_names.into_iter()$(.chain(<$base_type>::names()))*.collect()
                 }
 
                 fn set(&mut self, path: &str, name: &str, value: &'a Value) -> Result<bool> {
@@ -214,7 +214,7 @@ macro_rules! object {
                     )*
                     $(if self.$base.set(path, name, value)? {
                         return Ok(true);
-                    })?
+                    })*
                     Ok(false)
                 }
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::multi::parse_multi;
+use super::multi::{Combination, parse_multi};
 use super::options::QueryOptions;
 use super::subquery::{CursorText, SingleQuery, reject_unknown};
 use super::views::RowFormat;
@@ -81,7 +81,7 @@ pub fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBody> {
             "needs a change feed: `since` without `rank_by` and `as_of`",
         ));
     }
-    let (subqueries, fuse, rerank) = if is_multi {
+    let (subqueries, combination) = if is_multi {
         parse_multi(entries, consistency, allow_degraded)?
     } else {
         reject_unknown(unknown_fields, entries)?;
@@ -90,8 +90,19 @@ pub fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBody> {
             _ => query.rerank_by.get()?.map(|rerank| rerank.0),
         };
         let subquery = query.to_subquery(consistency, allow_degraded, page.paging())?;
-        (vec![subquery], None, rerank)
+        (
+            vec![subquery],
+            Combination {
+                rerank,
+                ..Combination::default()
+            },
+        )
     };
+    let Combination {
+        fuse,
+        fused,
+        rerank,
+    } = combination;
     if follows && rerank.is_some() {
         return Err(invalid("follow", "not expected with `rerank_by`"));
     }
@@ -111,6 +122,11 @@ pub fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBody> {
         request: QueryRequest {
             subqueries,
             fuse,
+            fused,
+            other_namespaces: options
+                .namespaces
+                .get()?
+                .map_or_else(Vec::new, |names| names.0),
             explain: false,
             explain_rows: options.explain.get()?.unwrap_or(false),
             consistency,

@@ -16,9 +16,9 @@ use crate::types::DistanceMetric;
 pub struct ExplanationView<'a> {
     /// The index of the query in `queries`.
     query: usize,
-    /// The row's rank in that query, from 1.
+    /// The row's rank in that query's search, from 1.
     rank: usize,
-    /// The row's `$dist` in that query.
+    /// The row's `$dist` in that search.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<f64>"))]
     dist: Option<DistView>,
@@ -35,6 +35,9 @@ pub struct ExplanationView<'a> {
     /// Null without a filter.
     filter_details: Option<FilterDetails<'a>>,
     graph_stats: GraphStats,
+    /// The steps that led from the search to the result, if there were any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ranking_stage: Option<&'a str>,
     /// All of this in one sentence.
     explanation_text: String,
 }
@@ -127,6 +130,7 @@ impl<'a> ExplanationView<'a> {
                 codes_scanned: work.codes,
                 vectors_compared: work.vectors,
             },
+            ranking_stage: profile.ranking_stage.as_deref(),
             explanation_text: format!(
                 "Ranked #{} {score_phrase}, {filter}, {} candidates evaluated.",
                 explanation.rank, profile.candidates

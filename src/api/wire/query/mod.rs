@@ -13,6 +13,7 @@ pub(crate) mod options;
 pub(crate) mod point;
 pub(crate) mod rank;
 pub mod recall;
+mod refinement;
 pub mod reply;
 mod rerank;
 pub(crate) mod score;

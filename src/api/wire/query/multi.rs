@@ -2,12 +2,15 @@
 
 use serde_json::{Map, Value};
 
-use super::limit::{CountOr, RowCount};
+use super::limit::Limit;
 use super::options::QueryOptions;
+use super::refinement::{Measures, RefinementOptions};
 use super::rerank::ModelRerank;
 use super::subquery::{SingleQuery, reject_unknown};
 use crate::error::{Error, Result};
-use crate::query::request::{Consistency, Fuse, FuseBy, Paging, RANK_CONSTANT, RankBy, Subquery};
+use crate::query::request::{
+    Consistency, Fuse, FuseBy, FusedRanking, Paging, RANK_CONSTANT, RankBy, Subquery,
+};
 use crate::query::rerank::Rerank;
 use crate::types::limits;
 use crate::wire::json::fields::{
@@ -31,18 +34,11 @@ object! {
         /// Fuses the results of two queries by their scores.
         fusion: Optional<'a, ScoreFusion<'a>>,
         /// Maximum number of fused rows.
-        limit: Optional<'a, CountOr<FusionLimit<'a>>>,
+        limit: Optional<'a, Limit<'a>>,
         /// Number of fused rows to skip.
         offset: Optional<'a, usize>,
+        ..refinement: RefinementOptions<'a>,
         ..options: QueryOptions<'a>,
-    }
-}
-
-object! {
-    #[schemars(inline, extend("required" = ["total"]))]
-    struct FusionLimit<'a> {
-        /// Maximum number of rows.
-        total: Lazy<'a, RowCount>,
     }
 }
 
@@ -83,6 +79,14 @@ impl<'a> FromJson<'a> for Queries<'a> {
     }
 }
 
+/// The way in which the results of a request become one list, if they do: by fusion or by a model.
+#[derive(Default)]
+pub(crate) struct Combination {
+    pub(crate) fuse: Option<Fuse>,
+    pub(crate) fused: FusedRanking,
+    pub(crate) rerank: Option<Rerank>,
+}
+
 /// Parses the subqueries in `queries`, which share `consistency` and `allow_degraded`.
 ///
 /// Errors: as for a single query; `InvalidRequest` for no subqueries, too many, or fields at the wrong level.
@@ -90,7 +94,7 @@ pub(crate) fn parse_multi(
     fields: &Map<String, Value>,
     consistency: Consistency,
     allow_degraded: bool,
-) -> Result<(Vec<Subquery>, Option<Fuse>, Option<Rerank>)> {
+) -> Result<(Vec<Subquery>, Combination)> {
     let cursor_error = || invalid("cursor", format!("not expected with `{QUERIES}`"));
     if non_null(fields, "cursor").is_some() {
         return Err(cursor_error());
@@ -123,19 +127,42 @@ pub(crate) fn parse_multi(
         subqueries.push(subquery.map_err(|error| error.within(&path))?);
     }
     let (fuse, rerank) = parse_combination(&multi_query, &subqueries)?;
-    Ok((subqueries, fuse, rerank))
+    let measures = Measures {
+        has_distances: false,
+        has_scores: true,
+    };
+    let limit = multi_query.limit.get()?;
+    let fused = FusedRanking {
+        per: limit.map(|limit| limit.per()).transpose()?.flatten(),
+        refinement: multi_query.refinement.get(None, measures)?,
+        is_semantic: false,
+    };
+    match &fuse {
+        Some(fuse) => fused.limit_lists(&mut subqueries, fuse.offset.saturating_add(fuse.limit)),
+        None if fused.has_stage() => {
+            let name = multi_query.refinement.any_given().unwrap_or("limit.per");
+            let message = format!(
+                "next to `{QUERIES}` it needs `RRF` or `{FUSION}`: else put it inside each query"
+            );
+            return Err(invalid(name, message));
+        }
+        None => {}
+    }
+    Ok((
+        subqueries,
+        Combination {
+            fuse,
+            fused,
+            rerank,
+        },
+    ))
 }
 
-/// Parses the way in which the results become one list, if they do: by fusion or by a model.
 fn parse_combination(
     multi: &MultiQuery<'_>,
     subqueries: &[Subquery],
 ) -> Result<(Option<Fuse>, Option<Rerank>)> {
-    let limit = match multi.limit.get()? {
-        None => None,
-        Some(CountOr::Count(count)) => Some(count),
-        Some(CountOr::Object(limit)) => Some(required(limit.total.parse()?, "limit", "total")?),
-    };
+    let limit = multi.limit.get()?.map(|limit| limit.total);
     let offset = multi.offset.get()?;
     if multi.rerank_by.is_given() && multi.fusion.is_given() {
         let message = format!("`{RERANK}` and `{FUSION}`: expected one of them");
@@ -146,7 +173,7 @@ fn parse_combination(
             return Err(invalid("offset", "needs `limit` with a reranking model"));
         }
         (Some(RerankBy::Model(ModelRerank(rerank))), _) => {
-            let (limit, offset) = (limit.map(|limit| limit.0), offset.unwrap_or(0));
+            let offset = offset.unwrap_or(0);
             return Ok((
                 None,
                 Some(Rerank {
@@ -179,7 +206,7 @@ fn parse_combination(
     let fuse = Fuse {
         by: method,
         weights,
-        limit: limit.map_or(largest_limit, |limit| limit.0),
+        limit: limit.unwrap_or(largest_limit),
         offset: offset.unwrap_or(0),
     };
     Ok((Some(fuse), None))

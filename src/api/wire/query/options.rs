@@ -6,8 +6,8 @@ use super::point::PointExpr;
 use crate::error::Result;
 use crate::query::plan::Plan;
 use crate::query::request::Consistency;
-use crate::types::WalSeq;
-use crate::types::limits::TARGET_RECALLS;
+use crate::types::limits::{OTHER_NAMESPACES_MAX, TARGET_RECALLS};
+use crate::types::{NamespaceName, WalSeq};
 use crate::wire::json::common::{Keyword, VectorEncoding};
 use crate::wire::json::fields::{FromJson, Object, Optional, as_object, object, required};
 use crate::wire::json::reader::{clip, invalid, unknown_variant};
@@ -23,6 +23,8 @@ object! {
         pub(crate) as_of: Optional<'a, PointExpr>,
         /// Returns only the rows that were added, changed or left since this state; without `rank_by`, all changes (extension).
         pub(crate) since: Optional<'a, PointExpr>,
+        /// More namespaces to query together with this one, as if it had their rows. Each row then has `$namespace` (extension).
+        pub(crate) namespaces: Optional<'a, OtherNamespaces>,
         /// The encoding of returned vectors. Defaults to `float`.
         pub(crate) vector_encoding: Optional<'a, Keyword<VectorEncoding>>,
         /// Whether to return nested attributes under their paths, such as `address.city`, instead of as objects.
@@ -35,6 +37,31 @@ object! {
         pub(crate) target_recall: Optional<'a, TargetRecall>,
         /// Whether each row explains its rank in `$explain`.
         pub(crate) explain: Optional<'a, bool>,
+    }
+}
+
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Vec<String>")
+)]
+pub(crate) struct OtherNamespaces(pub(crate) Vec<NamespaceName>);
+
+impl FromJson<'_> for OtherNamespaces {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let names = <&Vec<Value>>::from_json(path, value)?;
+        if names.len() > OTHER_NAMESPACES_MAX {
+            let message = format!(
+                "expected at most {OTHER_NAMESPACES_MAX}, found {}",
+                names.len()
+            );
+            return Err(invalid(path, message));
+        }
+        let parse = |name| {
+            let name = NamespaceName::parse(<&str>::from_json(path, name)?);
+            name.map_err(|error| error.within(&format!("`{path}`")))
+        };
+        names.iter().map(parse).collect::<Result<_>>().map(Self)
     }
 }
 

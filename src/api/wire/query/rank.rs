@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 
-use super::score::{is_score, parse_score};
+use super::score::{is_score, parse_ranking_score};
 use crate::error::Result;
+use crate::filter;
 use crate::query::request::{Embed, VectorInput};
-use crate::query::request::{OrderKey, RankBy};
+use crate::query::request::{OrderKey, RankBy, ScoreExpr};
 use crate::types::document::RawValue;
 use crate::types::limits;
 use crate::wire::json::fields::{FromJson, Object, Optional, object};
@@ -13,34 +14,40 @@ use crate::wire::json::reader::{clip, invalid, malformed, unsupported, wrong_typ
 
 const RANK_BY: &str = "rank_by";
 pub(super) const EMBED: &str = "Embed";
+const ROWS: &str = "Rows";
 
 /// An operator that is not supported for ranking.
 const UNSUPPORTED_OPERATOR: &str = "VectorDist";
 
 /// A ranking: `[attribute, "ANN" or "kNN", vector]`, `[attribute, "SparseKNN", weights]`, `[attribute, "asc" or "desc"]`,
-/// a list of such orders, or a score such as `[attribute, "BM25", text]`. A vector may be a list of vectors, `["Embed", text]` or
-/// `["Embed", text, {"model": name}]`.
+/// a list of such orders, or a score such as `[attribute, "BM25", text]`. A vector may be a list of vectors, `["Embed", text]`,
+/// `["Embed", text, {"model": name}]` or `["Rows", ids]`. A score may have one `ANN` or `kNN` clause, and then orders the nearest rows.
 #[cfg_attr(
     feature = "schema",
     derive(schemars::JsonSchema),
     schemars(rename = "RankBy", with = "Vec<Value>")
 )]
-pub(crate) struct Ranking(pub(crate) RankBy);
+pub(crate) struct Ranking {
+    pub(crate) search: RankBy,
+    /// The score around a vector clause, which is the search then.
+    pub(crate) rescore_by: Option<ScoreExpr>,
+}
 
 impl FromJson<'_> for Ranking {
     fn from_json(_: &str, value: &Value) -> Result<Self> {
-        parse_rank(value).map(Self)
+        parse_rank(value)
     }
 }
 
 /// Parses `rank_by`.
 ///
 /// Errors: `Malformed` for unknown forms, `InvalidRequest` for unsupported forms and empty or oversized lists.
-fn parse_rank(value: &Value) -> Result<RankBy> {
+fn parse_rank(value: &Value) -> Result<Ranking> {
     let Value::Array(items) = value else {
         return Err(wrong_type(RANK_BY, value, "a sequence"));
     };
-    match items.as_slice() {
+    let mut rescore_by = None;
+    let search = match items.as_slice() {
         [] => Err(invalid(RANK_BY, "empty list: expected at least one key")),
         [Value::Array(_), ..] => parse_keys(items),
         [
@@ -50,9 +57,16 @@ fn parse_rank(value: &Value) -> Result<RankBy> {
         ] if is_attribute_ranking(operator, operands) || !is_score(items) => {
             parse_attribute_ranking(attribute, operator, operands)
         }
-        items if is_score(items) => parse_score(RANK_BY, value).map(RankBy::Score),
+        items if is_score(items) => match parse_ranking_score(RANK_BY, value)? {
+            (score, None) => Ok(RankBy::Score(score)),
+            (score, Some(clause)) => {
+                rescore_by = Some(score);
+                Ok(parse_rank(clause)?.search)
+            }
+        },
         _ => Err(unknown_form()),
-    }
+    }?;
+    Ok(Ranking { search, rescore_by })
 }
 
 fn parse_attribute_ranking(attribute: &str, operator: &str, operands: &[Value]) -> Result<RankBy> {
@@ -158,10 +172,18 @@ fn parse_embed(path: &str, operands: &[Value]) -> Result<VectorInput> {
     }))
 }
 
-/// Parses a query vector found at `path`: numbers, base64, a list of vectors, or a text to embed.
+/// Parses a query vector found at `path`: numbers, base64, a list of vectors, a text to embed, or ids.
 pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<VectorInput> {
     match value.as_array().map(Vec::as_slice) {
         Some([Value::String(name), operands @ ..]) if name == EMBED => parse_embed(path, operands),
+        Some([Value::String(name), operands @ ..]) if name == ROWS => match operands {
+            [Value::Array(ids)] => Ok(VectorInput::Rows(ids.iter().map(filter::raw).collect())),
+            [id] => Ok(VectorInput::Rows(vec![filter::raw(id)])),
+            _ => Err(malformed(
+                path,
+                "unknown form: expected [\"Rows\", id] or [\"Rows\", [id, ...]]",
+            )),
+        },
         _ => parse_values(path, value).map(VectorInput::Values),
     }
 }

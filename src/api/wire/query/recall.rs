@@ -44,9 +44,12 @@ pub fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Result<QueryReques
     let query = RecallQuery::read("", &entries)?;
     let rank_by = match query.rank_by.get()? {
         None => None,
-        Some(Ranking(RankBy::Vector {
-            attribute, vector, ..
-        })) => Some((attribute, vector)),
+        Some(Ranking {
+            search: RankBy::Vector {
+                attribute, vector, ..
+            },
+            rescore_by: None,
+        }) => Some((attribute, vector)),
         Some(_) => return Err(invalid("rank_by", "expected a ranking by a vector")),
     };
     let default_searches = if rank_by.is_some() {

@@ -20,6 +20,9 @@ const SCORE_FUNCTIONS: [&str; 7] = [
     "Dist",
 ];
 
+/// The score of a row before the ranking stage.
+const RELEVANCE: &str = "Relevance";
+
 /// Ranks by a sparse vector.
 const SPARSE_OPERATOR: &str = "SparseKNN";
 
@@ -45,6 +48,7 @@ pub(crate) fn is_score(items: &[Value]) -> bool {
             true
         }
         [Value::String(_), Value::String(op), ..] if filter::is_operator(op) => true,
+        [Value::String(name)] if name == RELEVANCE => true,
         [Value::String(name), ..] => {
             SCORE_FUNCTIONS.contains(&name.as_str()) || is_connective(name)
         }
@@ -56,17 +60,49 @@ pub(crate) fn is_score(items: &[Value]) -> bool {
 ///
 /// Errors: `Malformed` for unknown forms; `InvalidRequest` for numbers out of range or excessive depth or size; any filter error.
 pub(crate) fn parse_score(path: &str, value: &Value) -> Result<ScoreExpr> {
-    let mut parser = Parser { path, clauses: 0 };
-    parser.expr(value, 1)
+    Parser::new(path, Place::Alone).expr(value, 1)
 }
 
-struct Parser<'a> {
+/// Like [`parse_score`], for `rescore_by`, which may have `Relevance`.
+pub(crate) fn parse_rescore(path: &str, value: &Value) -> Result<ScoreExpr> {
+    Parser::new(path, Place::AfterSearch).expr(value, 1)
+}
+
+/// Like [`parse_score`], for `rank_by`, which may have one vector clause. Returns that too; the score has `Relevance` in its place.
+pub(crate) fn parse_ranking_score<'v>(
+    path: &str,
+    value: &'v Value,
+) -> Result<(ScoreExpr, Option<&'v Value>)> {
+    let mut parser = Parser::new(path, Place::Ranking);
+    Ok((parser.expr(value, 1)?, parser.vector_clause))
+}
+
+/// The use of a score, which decides on some of its clauses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Ranking,
+    AfterSearch,
+    Alone,
+}
+
+struct Parser<'a, 'v> {
     path: &'a str,
+    place: Place,
     clauses: usize,
+    vector_clause: Option<&'v Value>,
 }
 
-impl Parser<'_> {
-    fn expr(&mut self, value: &Value, depth: usize) -> Result<ScoreExpr> {
+impl<'a, 'v> Parser<'a, 'v> {
+    fn new(path: &'a str, place: Place) -> Self {
+        Self {
+            path,
+            place,
+            clauses: 0,
+            vector_clause: None,
+        }
+    }
+
+    fn expr(&mut self, value: &'v Value, depth: usize) -> Result<ScoreExpr> {
         self.clauses += 1;
         let limit_error = |subject: &str, limit: usize| {
             invalid(
@@ -99,6 +135,21 @@ impl Parser<'_> {
                 Value::String(operator),
                 operands @ ..,
             ] if operator == SPARSE_OPERATOR => self.sparse(attribute, operands),
+            [Value::String(_), Value::String(operator), _]
+                if matches!(operator.as_str(), "ANN" | "kNN") =>
+            {
+                if self.place != Place::Ranking || self.vector_clause.replace(value).is_some() {
+                    let message = format!(
+                        "`{operator}` may stand once, in `rank_by`: fuse several searches with `queries`"
+                    );
+                    return Err(invalid(self.path, message));
+                }
+                Ok(ScoreExpr::Relevance)
+            }
+            [Value::String(name)] if name == RELEVANCE => match self.place {
+                Place::AfterSearch => Ok(ScoreExpr::Relevance),
+                _ => Err(invalid(self.path, "`Relevance` belongs in `rescore_by`")),
+            },
             [Value::String(_), Value::String(op), ..] if filter::is_operator(op) => {
                 Ok(ScoreExpr::Filter(filter::parse_at(self.path, value)?))
             }
@@ -147,12 +198,12 @@ impl Parser<'_> {
         }
     }
 
-    fn exprs(&mut self, clauses: &[Value], depth: usize) -> Result<Vec<ScoreExpr>> {
+    fn exprs(&mut self, clauses: &'v [Value], depth: usize) -> Result<Vec<ScoreExpr>> {
         let clauses = clauses.iter().map(|clause| self.expr(clause, depth + 1));
         clauses.collect()
     }
 
-    fn max(&mut self, items: &[Value], depth: usize) -> Result<ScoreExpr> {
+    fn max(&mut self, items: &'v [Value], depth: usize) -> Result<ScoreExpr> {
         let mut clauses = Vec::new();
         let mut floor: Option<f64> = None;
         for item in items {

@@ -7,6 +7,7 @@ use super::compute::Computations;
 use super::limit::{Limit, RowCount};
 use super::options::QueryOptions;
 use super::rank::Ranking;
+use super::refinement::{Measures, RefinementOptions};
 use super::rerank::ModelRerank;
 use super::search::{Facets, SearchExpr};
 use crate::error::{Error, Result};
@@ -61,6 +62,7 @@ object! {
         pub(crate) follow: Optional<'a, bool>,
         /// Whether to evict the namespace from the cache first, to benchmark cold queries.
         pub(crate) disable_cache: Optional<'a, bool>,
+        ..refinement: RefinementOptions<'a>,
         ..pub(crate) options: QueryOptions<'a>,
     }
 }
@@ -182,7 +184,17 @@ impl<'a> SingleQuery<'a> {
             return Err(invalid("group_by", "needs `aggregate_by`"));
         }
         let filter = self.filters.get()?.map(|filter| filter.0);
-        let rank_by = self.ranking()?;
+        let Ranking {
+            search: rank_by,
+            rescore_by,
+        } = self.ranking()?;
+        let refinement = self.refinement.get(rescore_by, self.measures(&rank_by))?;
+        if refinement.is_some() && paging.is_on() {
+            return Err(invalid(
+                "cursor",
+                "needs a plain order by attributes or ids: page with `offset`",
+            ));
+        }
         let (limit, offset) = self.limit_and_offset()?;
         let compute = self.compute_attributes.get()?.unwrap_or_default().0;
         let distance_metric = self.distance_metric.get()?.map(|metric| metric.0);
@@ -196,6 +208,7 @@ impl<'a> SingleQuery<'a> {
             rank_by,
             limit: limit.total,
             per: limit.per()?,
+            refinement,
             offset,
             paging,
             filter,
@@ -205,6 +218,20 @@ impl<'a> SingleQuery<'a> {
             consistency,
             allow_degraded,
         }))
+    }
+
+    fn measures(&self, rank_by: &RankBy) -> Measures {
+        let semantic = self.search.raw().and_then(|search| search.get("semantic"));
+        let is_semantic =
+            semantic.is_some_and(|weight| !matches!(weight, Value::Null | Value::Bool(false)));
+        Measures {
+            has_distances: is_semantic || matches!(rank_by, RankBy::Vector { .. }),
+            has_scores: match rank_by {
+                RankBy::Score(_) => true,
+                RankBy::Id => self.search.is_given(),
+                RankBy::Vector { .. } | RankBy::Order(_) => false,
+            },
+        }
     }
 
     fn aggregate(&self, paging: Paging) -> Result<Aggregate> {
@@ -219,11 +246,9 @@ impl<'a> SingleQuery<'a> {
                 return Err(Error::malformed(message));
             }
         }
-        if self.distance_metric.is_given() {
-            return Err(invalid(
-                "distance_metric",
-                "not expected with `aggregate_by`",
-            ));
+        let metric = self.distance_metric.is_given().then_some("distance_metric");
+        if let Some(name) = metric.or(self.refinement.any_given()) {
+            return Err(invalid(name, "not expected with `aggregate_by`"));
         }
         let folds = self.aggregate_by.get()?.unwrap_or_default().0;
         let groups = self.group_by.get()?.unwrap_or_default().validate(&folds)?;
@@ -248,7 +273,7 @@ impl<'a> SingleQuery<'a> {
         })
     }
 
-    fn ranking(&self) -> Result<RankBy> {
+    fn ranking(&self) -> Result<Ranking> {
         match (self.rank_by.get()?, self.filters.is_given()) {
             (None, has_filter)
                 if has_filter
@@ -256,15 +281,22 @@ impl<'a> SingleQuery<'a> {
                     || self.search.is_given()
                     || self.facets.is_given() =>
             {
-                Ok(RankBy::Id)
+                Ok(Ranking {
+                    search: RankBy::Id,
+                    rescore_by: None,
+                })
             }
             (None, _) => Err(Error::invalid(
                 "the query is empty: expected `rank_by`, `aggregate_by` or `filters`",
             )),
-            (Some(Ranking(RankBy::Vector { exact: true, .. })), false) => {
-                Err(invalid("rank_by", "`kNN` needs `filters`; `ANN` does not"))
-            }
-            (Some(Ranking(rank_by)), _) => Ok(rank_by),
+            (
+                Some(Ranking {
+                    search: RankBy::Vector { exact: true, .. },
+                    ..
+                }),
+                false,
+            ) => Err(invalid("rank_by", "`kNN` needs `filters`; `ANN` does not")),
+            (Some(ranking), _) => Ok(ranking),
         }
     }
 

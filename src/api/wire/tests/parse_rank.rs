@@ -382,8 +382,8 @@ fn malformed_multi_query_is_refused_with_status_and_message() {
         ),
         (
             body_with(r#","rerank_by":["RRF"],"limit":{"total":1,"per":{}}"#),
-            400,
-            "unknown field `per`",
+            422,
+            "`limit.per`: missing field `attributes`",
         ),
         (
             body_with(r#","rerank_by":["rrf"]"#),

@@ -14,7 +14,7 @@ use crate::index::cursor::{Reader, put_varint};
 use crate::index::dictionary::DictionaryWriter;
 use crate::index::postings::ListForm;
 use crate::rows::ScalarColumn;
-use crate::types::tokens::Occurrence;
+use crate::types::tokens::{Derivation, Occurrence};
 use crate::types::{AttrId, RowMap};
 
 /// A newly built text index: its directory and its sections, to be written consecutively.
@@ -111,7 +111,7 @@ pub fn build_text(
     columns.each_row(|row, column, slots| {
         let (mut length, mut sum) = (0_u32, 0_u64);
         let mut add_token = |token: &str, occurrence: Occurrence| {
-            length = length.saturating_add(1);
+            length = length.saturating_add(Derivation::of(token).is_none().into());
             let (token_id, hash) = match token_ids.get(token) {
                 Some(entry) => *entry,
                 None => {

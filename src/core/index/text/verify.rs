@@ -11,7 +11,7 @@ use super::{ListLocation, Postings, TextDetail, TextIndex};
 use crate::error::Result;
 use crate::index::dictionary::KeyRange;
 use crate::index::verify::mismatch;
-use crate::types::tokens::Occurrence;
+use crate::types::tokens::{Derivation, Occurrence};
 
 /// Verifies all postings against the tokenizer's output, the field lengths against the term frequencies, and the block bounds.
 /// `file` is the index file; `expected` holds the sum of each row's token hashes.
@@ -43,7 +43,7 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
             }
             n_tokens += 1;
             previous_key = Some(key.to_vec());
-            hashes.push(xxh3_64(key));
+            hashes.push((xxh3_64(key), u32::from(Derivation::of(key).is_none())));
             Ok(true)
         })?;
         let mut locations = Vec::new();
@@ -53,7 +53,7 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
             &[(range, bytes)],
             |_, _, term_info| locations.push(term_info),
         )?;
-        for (hash, (count, location)) in hashes.into_iter().zip(locations) {
+        for ((hash, unit_length), (count, location)) in hashes.into_iter().zip(locations) {
             let length = |row| postings.length(row);
             let list = match location {
                 ListLocation::Inline(bytes) => {
@@ -72,7 +72,7 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
                     match row_totals.get_mut(*row as usize).filter(|_| is_bounded) {
                         Some((sum, n_row_tokens)) => {
                             *sum = sum.wrapping_add(hash.wrapping_mul((*count).into()));
-                            *n_row_tokens = n_row_tokens.saturating_add(*count);
+                            *n_row_tokens = n_row_tokens.saturating_add(unit_length * count);
                         }
                         None => return Err(mismatch("bounds of a block")),
                     }

@@ -5,7 +5,7 @@ use std::mem::discriminant;
 
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::{Compute, Consistency, QueryRequest, RankBy, ScoreExpr, Subquery};
+use super::{Compute, Consistency, QueryRequest, RankBy, Refinement, ScoreExpr, Subquery};
 
 /// A summary of a request. Requests that differ in rare options, such as the shape of a curve, may share one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,7 +76,8 @@ impl QueryRequest {
         (&self.as_of, self.explain_rows, &self.policy).hash(&mut digest);
         self.target_recall.map(f64::to_bits).hash(&mut digest);
         if let Some(fuse) = &self.fuse {
-            (fuse.limit, fuse.offset).hash(&mut digest);
+            (fuse.limit, fuse.offset, &self.fused.per).hash(&mut digest);
+            hash_refinement(self.fused.refinement.as_deref(), &mut digest);
             fuse.weights
                 .iter()
                 .for_each(|weight| weight.to_bits().hash(&mut digest));
@@ -120,6 +121,7 @@ fn hash_subquery(subquery: &Subquery, digest: &mut impl Hasher) {
                 &query.include,
             )
                 .hash(digest);
+            hash_refinement(query.refinement.as_deref(), digest);
             match &query.rank_by {
                 RankBy::Vector {
                     attribute,
@@ -177,6 +179,13 @@ fn hash_subquery(subquery: &Subquery, digest: &mut impl Hasher) {
     }
 }
 
+fn hash_refinement(refinement: Option<&Refinement>, digest: &mut impl Hasher) {
+    if let Some(refinement) = refinement {
+        refinement.hash_options(digest);
+        (refinement.rescore_by.iter()).for_each(|score| hash_score(score, digest));
+    }
+}
+
 fn hash_score(score: &ScoreExpr, digest: &mut impl Hasher) {
     discriminant(score).hash(digest);
     match score {
@@ -197,7 +206,8 @@ fn hash_score(score: &ScoreExpr, digest: &mut impl Hasher) {
         ScoreExpr::Terms { attribute, terms } => (attribute, terms).hash(digest),
         ScoreExpr::Attribute(attribute) => attribute.hash(digest),
         ScoreExpr::Product { weight, .. } => weight.to_bits().hash(digest),
-        ScoreExpr::Sum(_)
+        ScoreExpr::Relevance
+        | ScoreExpr::Sum(_)
         | ScoreExpr::Max { .. }
         | ScoreExpr::Saturate { .. }
         | ScoreExpr::Decay { .. } => {}

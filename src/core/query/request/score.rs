@@ -42,6 +42,8 @@ pub enum ScoreExpr {
         /// The clause.
         clause: Box<ScoreExpr>,
     },
+    /// The score that a row has before the ranking stage, or its similarity to the query vector. Only for that stage.
+    Relevance,
     /// The value of a numeric attribute, or a datetime in milliseconds.
     Attribute(String),
     /// The distance of an attribute from a value of its type; in milliseconds for datetimes.
@@ -100,6 +102,7 @@ impl ScoreExpr {
     pub(super) fn children(&self) -> &[ScoreExpr] {
         match self {
             Self::Filter(_)
+            | Self::Relevance
             | Self::Sparse { .. }
             | Self::Text { .. }
             | Self::Terms { .. }
@@ -149,6 +152,19 @@ impl ScoreExpr {
                 children.flat_map(|child| child.texts_of(name)).collect()
             }
         }
+    }
+
+    /// The attributes of its text clauses.
+    pub(in crate::query) fn text_attributes(&self) -> Vec<&str> {
+        match self {
+            Self::Text { attribute, .. } | Self::Terms { attribute, .. } => vec![attribute],
+            other => Vec::from_iter(other.children().iter().flat_map(Self::text_attributes)),
+        }
+    }
+
+    /// Whether it has the clause `Relevance`.
+    pub fn reads_relevance(&self) -> bool {
+        *self == Self::Relevance || self.children().iter().any(Self::reads_relevance)
     }
 
     /// Whether the score reads attribute values, and so finds every row.

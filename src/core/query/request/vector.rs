@@ -14,6 +14,8 @@ pub enum VectorInput {
     Values(RawValue),
     /// A text to embed.
     Text(Embed),
+    /// The ids of stored rows, for the mean of their vectors. A search leaves these rows out.
+    Rows(Vec<RawValue>),
 }
 
 /// A text in place of a query vector.
@@ -40,14 +42,16 @@ impl VectorInput {
     pub fn values(&self) -> Result<&RawValue> {
         match self {
             Self::Values(values) => Ok(values),
-            Self::Text(_) => Err(Error::internal("a query ran before its text was embedded")),
+            Self::Text(_) | Self::Rows(_) => {
+                Err(Error::internal("a query ran before its vector was known"))
+            }
         }
     }
 
     /// The text, if it is one.
     pub fn text(&self) -> Option<&Embed> {
         match self {
-            Self::Values(_) => None,
+            Self::Values(_) | Self::Rows(_) => None,
             Self::Text(text) => Some(text),
         }
     }

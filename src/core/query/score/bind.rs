@@ -62,6 +62,10 @@ fn bind(
                 properties,
             )
         }
+        ScoreExpr::Relevance => (
+            Node::Attribute(BoundScore::relevance_column()),
+            NON_NEGATIVE,
+        ),
         ScoreExpr::Attribute(name) => {
             let (attr, kind) = resolve_numeric(name, schema)?;
             let properties = ValueProperties {

@@ -86,9 +86,22 @@ impl BoundScore {
         matches!(self.root, Node::LateInteraction(_))
     }
 
-    /// Adds the columns it reads.
+    /// The extra column with the relevance of each row, which the caller must add to the batch.
+    pub fn relevance_column() -> AttrId {
+        rows::number_column(1 << 17)
+    }
+
+    /// Whether it reads that column.
+    pub fn reads_relevance(&self) -> bool {
+        let mut columns = Columns::default();
+        self.root.columns(&mut columns);
+        columns.attrs.contains(&Self::relevance_column())
+    }
+
+    /// Adds the stored columns it reads.
     pub fn columns(&self, into: &mut Columns) {
         self.root.columns(into);
+        into.attrs.remove(&Self::relevance_column());
     }
 
     /// The attribute and name-sorted query, if the score is a single sparse dot product: [`SparseColumn::dot`], when positive.

@@ -70,6 +70,8 @@ pub struct StoredSpellings {
     pub corrections: Vec<Correction>,
     /// The variants of words.
     pub variants: Vec<Variant>,
+    /// The attributes that count less, being far shorter than another. Empty if the search names its fields.
+    pub short_attributes: Vec<String>,
     /// The synonyms of the namespace.
     pub thesaurus: Option<Arc<Thesaurus>>,
 }
@@ -144,6 +146,11 @@ impl Translation {
     /// Whether it has several words, and few enough that some row may have them all.
     pub fn has_several_plain_words(&self) -> bool {
         self.tiers.is_some() && self.plain_words.len() > 1
+    }
+
+    /// Whether every match has all its words, though it has no tiers to tell.
+    pub fn is_one_word(&self) -> bool {
+        self.tiers.is_none() && self.plain_words.len() == 1
     }
 
     /// The query for the best row by the plain words alone, with its tiers.

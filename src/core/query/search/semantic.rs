@@ -6,7 +6,8 @@ use super::leaf::Literal;
 use super::{Translation, syntax};
 use crate::error::{Error, Result};
 use crate::query::request::{
-    Embed, Fuse, FuseBy, Query, QueryRequest, RankBy, SearchBox, SearchQuery, Subquery,
+    Embed, Fuse, FuseBy, FusedRanking, Query, QueryRequest, RankBy, Refinement, SearchBox,
+    SearchQuery, Subquery,
 };
 use crate::types::embedding::is_blank;
 use crate::types::{NamespaceSchema, limits};
@@ -73,9 +74,9 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
     ) else {
         return Err(invalid("expected a single query for rows, without `since`"));
     };
-    if base.rank_by != RankBy::Id || base.per.is_some() || base.paging.is_on() {
+    if base.rank_by != RankBy::Id || base.paging.is_on() {
         return Err(invalid(
-            "it ranks by relevance, so it cannot be combined with `rank_by`, `limit.per` or `cursor`",
+            "it ranks by relevance, so it cannot be combined with `rank_by` or `cursor`",
         ));
     }
     let attributes = vector_attributes(search_box, schema)?;
@@ -84,12 +85,20 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
     if weight == 0.0 || is_blank(&text) {
         return Ok(request);
     }
-    let depth = (base.offset.saturating_add(base.limit))
+    let n_wanted = base.offset.saturating_add(base.limit);
+    let mut refinement = base.refinement.clone();
+    let max_distance = refinement
+        .as_mut()
+        .and_then(|options| options.max_distance.take());
+    let depth = (refinement.as_ref()).map_or(n_wanted, |options| options.n_candidates(n_wanted));
+    let depth = depth
         .clamp(1, limits::QUERY_LIMIT_MAX)
         .next_multiple_of(DEPTH_STEP);
     let candidates = Query {
         limit: depth,
         offset: 0,
+        per: None,
+        refinement: None,
         ..base.clone()
     };
     let by_words = SearchQuery {
@@ -104,7 +113,7 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
         request
             .subqueries
             .push(Subquery::Search(Box::new(SearchQuery {
-                base: Subquery::Rows(by_meaning(&candidates, attribute, &text)),
+                base: Subquery::Rows(by_meaning(&candidates, attribute, &text, max_distance)),
                 // Its conditions depend on the stored synonyms and variants, as those of the list by words do.
                 search: Some(SearchBox {
                     semantic: Some(1.0),
@@ -120,6 +129,12 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
         limit: base.limit,
         offset: base.offset,
     });
+    request.fused = FusedRanking {
+        per: base.per.clone(),
+        refinement: refinement.filter(|options| **options != Refinement::default()),
+        is_semantic: true,
+    };
+    request.fused.limit_lists(&mut request.subqueries, n_wanted);
     Ok(request)
 }
 
@@ -143,8 +158,13 @@ fn vector_attributes<'a>(
     }
 }
 
-fn by_meaning(base: &Query, attribute: &str, text: &str) -> Query {
+fn by_meaning(base: &Query, attribute: &str, text: &str, max_distance: Option<f64>) -> Query {
+    let refinement = Refinement {
+        max_distance,
+        ..Refinement::default()
+    };
     Query {
+        refinement: max_distance.map(|_| Box::new(refinement)),
         rank_by: RankBy::Vector {
             attribute: attribute.to_owned(),
             vector: Embed::new(text).into(),

@@ -273,7 +273,7 @@ pub(super) struct LookupKeys(Analyzer);
 
 impl LookupKeys {
     pub(super) fn new(analysis: &Analysis) -> Self {
-        Self(Analyzer::new(&Analysis {
+        Self(Analyzer::for_query(&Analysis {
             remove_stopwords: false,
             ..*analysis
         }))

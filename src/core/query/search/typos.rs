@@ -129,7 +129,7 @@ impl Word {
     /// The spellings one edit away, analyzed as `term` is.
     pub fn neighbours(&self, term: &Term) -> Vec<Candidate> {
         let mut neighbours = Vec::new();
-        let mut analyzer = Analyzer::new(&term.analysis);
+        let mut analyzer = Analyzer::for_query(&term.analysis);
         let typed_text = if term.analysis.case_sensitive {
             self.text.clone()
         } else {

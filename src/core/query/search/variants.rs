@@ -2,23 +2,26 @@
 //!
 //! Tokenizers keep these apart, so the search asks for all that occur. The caller finds out which do.
 
+use crate::text::spellings::{self, PART_LETTERS_MIN, UNFINISHED_PART_LETTERS_MIN};
 use crate::text::{
-    QueryTokens, accented_forms, analyze_query, has_other_spelling, is_unspaced, push_folded,
+    QueryTokens, accented_forms, analyze_query, has_other_spelling, is_stop_word, is_unspaced,
+    push_folded,
 };
+use crate::types::tokens::Derivation;
 use crate::types::{Analysis, Tokenizer};
 
 /// Letters of the longest word that has variants.
 const LETTERS_MAX: usize = 32;
 /// Stored terms that are tried for one word, the shortest first.
 const STORED_TERMS_MAX: usize = 24;
-/// Letters from which a word is looked for inside a longer term, and an unfinished one.
-const PART_LETTERS_MIN: usize = 2;
-const UNFINISHED_PART_LETTERS_MIN: usize = 3;
 /// Punctuation that tokenizers keep between letters.
 const INNER_PUNCTUATION: [char; 4] = ['\'', '.', '_', '\u{2019}'];
 /// The weights of the variants of a word that occurs as typed. They are powers of two, so that many share a clause.
 const WEIGHT_MAX: f64 = 0.5;
 const WEIGHT_MIN: f64 = 1.0 / 64.0;
+
+/// The share of a word's score that its written form gives, if the index has its stem too. A stop word gets no more.
+pub(super) const WRITTEN_FORM_WEIGHT: f64 = 0.2;
 
 /// A word of a search, in one full-text attribute.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +32,11 @@ pub struct TypedWord {
     pub attribute: String,
     /// The analyzed word, with a prefix if it is unfinished.
     pub terms: QueryTokens,
+    /// The stem, if the index has that beside the word.
+    pub stem: Option<QueryTokens>,
+    /// The analysis that gives `terms`, and that of the attribute.
     analysis: Analysis,
+    stored_analysis: Analysis,
     /// The runs of letters and digits, without accents.
     parts: Vec<String>,
     /// The parts joined, and the term of that.
@@ -61,13 +68,15 @@ pub struct Variant {
 }
 
 impl Variant {
-    /// Whether it is a single term that writes a word, given without the punctuation around it.
+    /// Whether it is a single term or an identifier that writes a word, given without the punctuation around it.
     pub fn spells(&self, word: &str) -> bool {
         let text = self
             .word
             .text
             .trim_matches(|letter: char| !letter.is_alphanumeric());
-        text == word && !self.is_phrase()
+        let is_identifier = (self.terms.tokens.iter())
+            .all(|(_, term)| Derivation::of(&**term) == Some(Derivation::Part));
+        text == word && (!self.is_phrase() || is_identifier)
     }
 
     pub(super) fn is_phrase(&self) -> bool {
@@ -80,9 +89,10 @@ impl TypedWord {
     pub(super) fn new(
         text: &str,
         is_prefix: bool,
-        (attribute, analysis): (&str, Analysis),
+        (attribute, stored_analysis): (&str, Analysis),
         compounds: &[Compound],
     ) -> Option<Self> {
+        let analysis = stored_analysis.as_written();
         if analysis.tokenizer == Tokenizer::PreTokenizedArray
             || text.chars().count() > LETTERS_MAX
             || text.contains(is_unspaced)
@@ -114,10 +124,21 @@ impl TypedWord {
             head,
             compounds: compounds.to_vec(),
             terms,
+            stem: (stored_analysis.has_both_forms())
+                .then(|| analyze_query(&stored_analysis, &[text], false)),
             analysis,
+            stored_analysis,
             parts,
             key,
         })
+    }
+
+    /// The factor on its rarity in the score of a row that has it as typed.
+    pub fn weight(&self) -> f64 {
+        match self.stem.is_some() && is_stop_word(&self.analysis, &self.text) {
+            true => WRITTEN_FORM_WEIGHT,
+            false => 1.0,
+        }
     }
 
     fn is_prefix(&self) -> bool {
@@ -145,7 +166,7 @@ impl TypedWord {
         prefixes
     }
 
-    /// The variants to look up: single terms and prefixes. `stored_terms` are those of the dictionary that pass [`may_write_any`].
+    /// The variants to look up: single terms, prefixes and the parts of identifiers. `stored_terms` are those of the dictionary that pass [`may_write_any`].
     pub fn candidates(&self, stored_terms: &[Box<str>]) -> Vec<QueryTokens> {
         let mut candidates: Vec<QueryTokens> = Vec::new();
         let mut add = |candidate: Option<QueryTokens>| {
@@ -170,6 +191,19 @@ impl TypedWord {
         }
         for compound in &self.compounds {
             add(self.analyzed(&compound.text, compound.is_prefix));
+        }
+        if let [(_, term)] = &self.terms.tokens[..] {
+            for spelling in spellings::other_spellings(term) {
+                add(self.analyzed(&spelling, false));
+                add(self.analyzed(&spelling, self.is_prefix()));
+            }
+        }
+        if !is_stop_word(&self.analysis, &self.text) {
+            let (analysis, text) = (&self.stored_analysis, &self.text);
+            let identifiers = spellings::in_identifiers(analysis, text, self.is_prefix());
+            for terms in [identifiers, spellings::in_compounds(analysis, text)].concat() {
+                add(Some(terms));
+            }
         }
         candidates
     }
@@ -209,9 +243,8 @@ impl TypedWord {
             ([(_, term)], _) => {
                 is_completion(term) || self.terms.tokens.iter().any(|(_, own)| own == term)
             }
-            (_, prefix) => prefix
-                .as_ref()
-                .is_none_or(|(_, prefix)| is_completion(prefix)),
+            ([], Some((_, prefix))) => is_completion(prefix),
+            _ => false,
         }
     }
 
@@ -249,8 +282,9 @@ impl TypedWord {
                     && self.is_prefix()
                     && part.starts_with(&self.key))
         };
+        let has_indexed_parts = self.analysis.tokenizer == Tokenizer::MultilingualV2;
         (is_word(&split_parts(&folded).collect::<String>())
-            || split_parts(&folded).any(holds_word)
+            || (!has_indexed_parts && split_parts(&folded).any(holds_word))
             || self.ends_stem(&folded))
         .then(|| QueryTokens::of([term.into()]))
     }
@@ -302,9 +336,13 @@ pub fn may_write_any(words: &[TypedWord], term: &str) -> bool {
 /// The factor on the score of a variant, given the documents that have it, that have the word as typed, and that have any text. A
 /// rare variant must not outweigh the word.
 pub fn variant_weight(n_with_variant: u64, n_with_word: u64, n_texts: u64) -> f64 {
-    let rarity = |count: u64| ((n_texts as f64 + 1.0) / (count as f64 + 0.5)).ln();
-    let weight = WEIGHT_MAX * rarity(n_with_word) / rarity(n_with_variant);
+    let weight = WEIGHT_MAX * rarity(n_with_word, n_texts) / rarity(n_with_variant, n_texts);
     weight.log2().floor().exp2().clamp(WEIGHT_MIN, WEIGHT_MAX)
+}
+
+/// The inverse document frequency of BM25.
+pub fn rarity(n_with_term: u64, n_texts: u64) -> f64 {
+    ((n_texts as f64 + 1.0) / (n_with_term as f64 + 0.5)).ln()
 }
 
 /// The letters of a text as a set of bits, some of which stand for several.

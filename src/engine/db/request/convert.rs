@@ -20,6 +20,8 @@ pub(super) fn encode_vector(vector: VectorInput) -> RawValue {
             let items = [EMBED.into(), text].into_iter().chain(model);
             RawValue::Array(items.map(RawValue::String).collect())
         }
+        // No program's request has rows here, and binding refuses an object.
+        VectorInput::Rows(ids) => RawValue::Object(vec![("Rows".into(), RawValue::Array(ids))]),
     }
 }
 
@@ -83,7 +85,7 @@ mod engine {
 
 /// Implements one direction, given the modules of both sides and their names for the list of subqueries.
 macro_rules! convert {
-    ($from:ident . $from_list:ident => $to:ident . $to_list:ident, $convert_vector:ident) => {
+    ($from:ident . $from_list:ident => $to:ident . $to_list:ident, $convert_vector:ident $(, with $($request_field:ident)+; $query_field:ident)?) => {
         impl From<$from::QueryRequest> for $to::QueryRequest {
             fn from(request: $from::QueryRequest) -> Self {
                 Self {
@@ -98,6 +100,7 @@ macro_rules! convert {
                     plan: request.plan,
                     target_recall: request.target_recall,
                     policy: request.policy,
+                    $($($request_field: Default::default(),)+)?
                 }
             }
         }
@@ -142,6 +145,7 @@ macro_rules! convert {
                     distance_metric: query.distance_metric,
                     consistency: query.consistency,
                     allow_degraded: query.allow_degraded,
+                    $($query_field: None,)?
                 }
             }
         }
@@ -188,7 +192,7 @@ macro_rules! convert {
     };
 }
 
-convert!(super.asks => engine.subqueries, decode_vector);
+convert!(super.asks => engine.subqueries, decode_vector, with fused other_namespaces; refinement);
 convert!(engine.subqueries => super.asks, encode_vector);
 
 #[cfg(test)]

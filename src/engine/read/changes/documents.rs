@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::filter::RowMask;
 use crate::lsm::{Chunk, Segment, TailView};
 use crate::namespace::{Namespace, View};
-use crate::read::fetch;
+use crate::read::by_id;
 use crate::rows::{self, FieldReader, Fields};
 use crate::runtime::ComputePool;
 use crate::types::system::Cutoffs;
@@ -90,7 +90,7 @@ impl Documents {
                 .cloned()
                 .collect();
             let stored_documents =
-                fetch::documents(&self.view.segments, &self.live_masks, &ids_of_kind, &attrs)
+                by_id::documents(&self.view.segments, &self.live_masks, &ids_of_kind, &attrs)
                     .await?;
             for (id, document) in ids.iter().zip(documents) {
                 if let Some(row) = stored_documents.get(id) {
@@ -116,7 +116,7 @@ pub(crate) async fn documents_in(
         Vec::new(),
     );
     for (chunk, first_index) in ids.chunks(BATCH_IDS_MAX).zip((0..).step_by(BATCH_IDS_MAX)) {
-        let stored_documents = fetch::documents(&segments, &all_rows, chunk, &attrs).await?;
+        let stored_documents = by_id::documents(&segments, &all_rows, chunk, &attrs).await?;
         documents.extend(
             chunk
                 .iter()

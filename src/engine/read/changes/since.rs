@@ -432,21 +432,13 @@ fn restrict_to_ids(request: &QueryRequest, query: &Query, ids: &[DocId]) -> Quer
     }
 }
 
-fn row_query(subquery: &mut Subquery) -> Option<&mut Query> {
-    match subquery {
-        Subquery::Rows(query) => Some(query),
-        Subquery::Search(search) => row_query(&mut search.base),
-        Subquery::Totals(_) | Subquery::Recall(_) => None,
-    }
-}
-
 /// Removes all that does not decide which rows a request returns.
 fn only_ids(mut request: QueryRequest) -> QueryRequest {
     for subquery in &mut request.subqueries {
         if let Subquery::Search(search) = subquery {
             search.facets = None;
         }
-        if let Some(query) = row_query(subquery) {
+        if let Some(query) = subquery.rows_mut() {
             let group_attributes = |per: &LimitPer| Include::Only(per.attributes.clone());
             query.include = query
                 .per
@@ -461,7 +453,7 @@ fn only_ids(mut request: QueryRequest) -> QueryRequest {
 /// Raises the limits of a request by `n_rows`, as far as allowed.
 fn raise_limits(mut request: QueryRequest, n_rows: usize) -> QueryRequest {
     let raise_limit = |limit: usize, offset| (limit + n_rows).min(limits::QUERY_LIMIT_MAX - offset);
-    for query in request.subqueries.iter_mut().filter_map(row_query) {
+    for query in request.subqueries.iter_mut().filter_map(Subquery::rows_mut) {
         query.limit = raise_limit(query.limit, query.offset);
         if let Some(per) = &mut query.per {
             per.limit = raise_limit(per.limit, query.offset);

@@ -16,7 +16,6 @@ use self::model::SegmentModel;
 use self::trace::{Stage, Trace};
 use self::vector_index::IndexReads;
 use super::bind::{BoundSubquery, PreparedSubquery, bind_off_loop};
-use super::scan::policy;
 use super::scan::selectivity::{Matches, count_matches};
 use super::source::Source;
 use super::vector::inputs::NearestQuery;
@@ -29,6 +28,7 @@ use crate::query::BoundRank;
 use crate::query::request::{Consistency, QueryRequest};
 use crate::segment::SegmentReader;
 use crate::store::StoreKind;
+use crate::types::NamespaceSchema;
 use crate::vector::ivf::SearchWork;
 
 /// Segments that are modelled; the others are assumed to cost the same.
@@ -117,19 +117,19 @@ async fn count_all(
     counts
 }
 
-/// Estimates a request on the view that this node last saw. Errors: `InvalidRequest` as for the query; `NotFound`.
+/// Estimates a request on the view that this node last saw, under the schema that it may see. Errors: `InvalidRequest` as for the query; `NotFound`.
 #[boxed]
 pub(crate) async fn estimate(
     namespace: &Namespace,
     request: &QueryRequest,
+    schema: &Arc<NamespaceSchema>,
     basis: Basis,
 ) -> Result<Estimate> {
     let (view, shared) = (namespace.view(), &namespace.shared);
     if view.state.life != Lifecycle::Live {
         return Err(not_found(&namespace.name));
     }
-    let schema = policy::visible_schema(request, &view.schema);
-    let subqueries = bind_off_loop(request, &schema, &shared.compute).await?;
+    let subqueries = bind_off_loop(request, schema, &shared.compute).await?;
     let counts = count_all(namespace, &view, &subqueries, basis).await;
     let is_remote = shared.bucket.kind() == StoreKind::Http;
     let prefetch = Prefetch::for_request(request, &view.schema).among(&view.state);

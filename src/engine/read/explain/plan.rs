@@ -8,8 +8,8 @@ use crate::filter::Verdict;
 use crate::namespace::with_segment_context;
 use crate::query::order::{BoundOrder, OrderBy};
 use crate::query::plan::CostInputs;
-use crate::query::reply::SubqueryResult;
 use crate::query::request::{FuseBy, QueryRequest};
+use crate::query::stage::RankingStage;
 use crate::query::{BoundQuery, BoundRank};
 use crate::read::bind::{BoundSubquery, PreparedSubquery};
 use crate::read::scan::plan::{FilterUse, choose};
@@ -33,7 +33,7 @@ pub(in crate::read) async fn describe(
     seq: WalSeq,
     request: &QueryRequest,
     subqueries: &[PreparedSubquery<'_>],
-) -> Result<SubqueryResult> {
+) -> Result<String> {
     let mut text = String::new();
     let tail: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
     let (rows, n_segments) = (source.live_rows(), source.segments.len());
@@ -55,6 +55,7 @@ pub(in crate::read) async fn describe(
         PreparedSubquery {
             bound,
             plain: subquery,
+            stage,
             ..
         },
     ) in subqueries.iter().enumerate()
@@ -64,6 +65,9 @@ pub(in crate::read) async fn describe(
             0,
             format_args!("query {number}: {}", describe_subquery(source, bound)),
         );
+        if let Some(stage) = stage {
+            write_line(&mut text, 1, format_args!("ranking stage: {stage}"));
+        }
         let filter = bound.filter();
         let (parts, stats) = prune_segments(source, filter);
         match filter {
@@ -138,6 +142,8 @@ pub(in crate::read) async fn describe(
                 "fused: {}, weights {:?}, {} rows after {}",
                 match fuse.by {
                     FuseBy::Ranks { constant } => format!("reciprocal ranks, constant {constant}"),
+                    FuseBy::Scores if request.fused.is_semantic =>
+                        "words by their match, meaning from 0 to 1".to_owned(),
                     FuseBy::Scores => "scores from 0 to 1".to_owned(),
                 },
                 fuse.weights,
@@ -146,7 +152,11 @@ pub(in crate::read) async fn describe(
             ),
         );
     }
-    Ok(SubqueryResult::Plan(text))
+    if let Some(query) = request.fused_stage() {
+        let stage = RankingStage::bind(&query, &source.schema)?;
+        write_line(&mut text, 1, format_args!("ranking stage: {stage}"));
+    }
+    Ok(text)
 }
 
 /// Describes a segment's filter plan and its cost inputs.

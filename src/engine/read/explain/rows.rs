@@ -9,6 +9,7 @@ use crate::query::reply::{ComputedValue, Dist, Profile, Row, SubqueryResult};
 use crate::query::request::{Aggregate, Compute, Query, RankBy, ScoreExpr, Subquery};
 use crate::query::{self, BoundTotals};
 use crate::read::aggregate::totals;
+use crate::read::bind::PreparedSubquery;
 use crate::read::search;
 use crate::read::source::Source;
 use crate::rows::raw;
@@ -18,18 +19,20 @@ use crate::types::{DocId, RowMap};
 /// Conditions of a filter that an explanation lists.
 const CONDITIONS_MAX: usize = 32;
 
-/// Completes the explanations of a subquery's rows. A filter takes a count query, and one with `OR` a read of the rows.
+/// Completes the explanations of a subquery's rows in one namespace. A filter takes a count query, and one with `OR` a read of the rows.
 /// Errors: as for a query. Cancel safe.
 #[boxed]
 pub(in crate::read) async fn complete(
     source: &Source,
     subquery_index: usize,
-    subquery: &Subquery,
+    subquery: &PreparedSubquery<'_>,
     result: &mut SubqueryResult,
 ) -> Result<()> {
-    let (Subquery::Rows(query), SubqueryResult::Rows(rows)) = (subquery, result) else {
+    let (Subquery::Rows(query), SubqueryResult::Rows(rows)) = (&*subquery.plain, result) else {
         return Ok(());
     };
+    let is_own = |row: &&mut Row| row.namespace() == source.name.as_ref();
+    let rows: Vec<&mut Row> = rows.iter_mut().filter(is_own).collect();
     let work = source
         .work
         .as_ref()
@@ -53,7 +56,7 @@ pub(in crate::read) async fn complete(
     let uncertain_conditions = conditions.iter().filter(|(_, is_implied)| !is_implied);
     let test_results = test_rows(
         source,
-        rows,
+        &rows,
         uncertain_conditions
             .map(|(condition, _)| (*condition).clone())
             .collect(),
@@ -74,6 +77,7 @@ pub(in crate::read) async fn complete(
             n_matching
         },
         work,
+        ranking_stage: subquery.stage.as_ref().map(ToString::to_string),
     });
     for row in rows {
         let mut results = test_results.get(&row.id).into_iter().flatten();
@@ -92,7 +96,7 @@ pub(in crate::read) async fn complete(
 /// Evaluates each condition on each row.
 async fn test_rows(
     source: &Source,
-    rows: &[Row],
+    rows: &[&mut Row],
     conditions: Vec<Filter>,
 ) -> Result<RowMap<DocId, Vec<bool>>> {
     if rows.is_empty() || conditions.is_empty() {

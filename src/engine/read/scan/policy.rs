@@ -30,13 +30,9 @@ pub(crate) fn visible_schema(
     }
 }
 
-/// Hides the rows that fail the policy's filter, then replaces the schema. Errors: from the readers. Cancel safe.
+/// Hides the rows that fail the policy's filter. Errors: from the readers. Cancel safe.
 #[boxed]
-pub(in crate::read) async fn restrict(
-    mut source: Source,
-    policy: &RowPolicy,
-    schema: Arc<NamespaceSchema>,
-) -> Result<Source> {
+pub(in crate::read) async fn restrict(mut source: Source, policy: &RowPolicy) -> Result<Source> {
     if let Some(filter) = &policy.filter {
         // A filter that does not fit this namespace shows nothing: its error would describe hidden attributes.
         let filter = filter::bind(filter, &source.schema).unwrap_or(BoundFilter::Constant(false));
@@ -54,7 +50,6 @@ pub(in crate::read) async fn restrict(
         source.tail.live_rows = rows.count();
         (source.live_masks, source.tail_rows) = (live_masks.into(), Some(Arc::new(rows)));
     }
-    source.schema = schema;
     source.is_restricted = true;
     Ok(source)
 }

@@ -1,7 +1,7 @@
 //! The root's side: deals out the segments, and merges the results with the tail.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::{try_join, try_join_all};
@@ -15,17 +15,17 @@ use crate::index::Corpus;
 use crate::peers::{Member, Peer};
 use crate::query::reply::{Row, SubqueryResult};
 use crate::query::request::Query;
-use crate::query::totals::UnboundTotals;
-use crate::query::{BoundQuery, BoundTotals};
+use crate::query::totals::{PartialTotals, UnboundTotals};
+use crate::query::{BoundQuery, BoundTotals, Totals};
 use crate::read::aggregate::totals;
 use crate::read::fetch::{self, Winners};
-use crate::read::output::SubqueryOutput;
+use crate::read::output::{ScanStats, SubqueryOutput};
 use crate::read::scan::prune::prune_segments;
 use crate::read::scan::tail;
 use crate::read::scan::top::{SegmentTop, from_result};
 use crate::read::search;
-use crate::read::source::{Part, RowAddress, Source, Spread, remote_or_local};
-use crate::read::text::postings::{count_terms, with_global_texts};
+use crate::read::source::{Part, Source, Spread, remote_or_local};
+use crate::read::text::postings::{count_terms, with_global_texts, with_texts};
 use crate::read::vector::inputs::NearestQuery;
 use crate::read::vector::rerank::rerank;
 use crate::segment::{VectorIndexReader, leaves_fit};
@@ -48,27 +48,44 @@ pub(in crate::read) async fn find_rows(
     }
 }
 
-/// Aggregates on the servers of the source. Errors and cancel safety: as `totals::run`.
+/// Like [`find_rows`], without the attributes.
+#[boxed]
+pub(in crate::read) async fn find_winners(
+    source: &Source,
+    query: &Query,
+    bound: &Arc<BoundQuery>,
+) -> Result<SubqueryOutput<Winners>> {
+    match &source.spread {
+        Some(spread) if !probes_at_root(source, spread, bound) => {
+            let statistics = statistics(source, query, bound).await?;
+            find_in_shares(source, spread, (query, bound), &statistics).await
+        }
+        _ => search::find_winners(&with_texts(source, bound).await?, bound).await,
+    }
+}
+
+/// Aggregates all namespaces of the source, each on its servers. Errors and cancel safety: as `totals::run`.
 #[boxed]
 pub(in crate::read) async fn aggregate(
     source: &Source,
     plan: &Arc<BoundTotals>,
 ) -> Result<SubqueryOutput<SubqueryResult>> {
-    let Some(spread) = &source.spread else {
+    if source.spread.is_none() && source.others.is_empty() {
         return totals::run(source, plan).await;
-    };
-    let (parts, stats) = prune_segments(source, plan.filter.as_ref());
-    let shares = deal(spread, parts.iter().map(|(part, _)| part), []);
-    let task = ScanTask::Totals(Arc::new(UnboundTotals::new(plan)));
-    let (results, mut total) = try_join(
-        run_shares(source, spread, &shares, task),
-        totals::aggregate(source, Vec::new(), plan),
-    )
-    .await?;
+    }
+    let mut runs = vec![aggregate_member(source, Arc::clone(plan))];
+    for other in source.others.iter() {
+        let plan = UnboundTotals::new(plan).bind(&other.schema)?;
+        runs.push(aggregate_member(other, Arc::new(plan)));
+    }
+    let (mut partials, mut stats) = (Vec::new(), ScanStats::default());
+    for (more_partials, own_stats) in try_join_all(runs).await? {
+        partials.extend(more_partials);
+        stats.add(own_stats);
+    }
+    let mut total = Totals::new(Arc::clone(plan));
     let merge = move || {
-        for result in results {
-            total.merge_partial(result.totals.ok_or_else(unfit_result)?)?;
-        }
+        (partials.into_iter()).try_for_each(|partial| total.merge_partial(partial))?;
         total.finish()
     };
     let (result, next) = source.compute.run(merge).await??;
@@ -77,6 +94,29 @@ pub(in crate::read) async fn aggregate(
         next,
         stats,
     })
+}
+
+async fn aggregate_member(
+    source: &Source,
+    plan: Arc<BoundTotals>,
+) -> Result<(Vec<PartialTotals>, ScanStats)> {
+    let (parts, stats) = prune_segments(source, plan.filter.as_ref());
+    let Some(spread) = &source.spread else {
+        let total = totals::aggregate(source, parts, &plan).await?;
+        return Ok((vec![total.to_partial()], stats));
+    };
+    let shares = deal(spread, parts.iter().map(|(part, _)| part), []);
+    let task = ScanTask::Totals(Arc::new(UnboundTotals::new(&plan)));
+    let (results, in_tail) = try_join(
+        run_shares(source, spread, &shares, task),
+        totals::aggregate(source, Vec::new(), &plan),
+    )
+    .await?;
+    let mut partials = vec![in_tail.to_partial()];
+    for result in results {
+        partials.push(result.totals.ok_or_else(unfit_result)?);
+    }
+    Ok((partials, stats))
 }
 
 /// The attribute that an approximate search ranks by.
@@ -105,10 +145,33 @@ async fn find_rows_in_shares(
     query: &Query,
     bound: &Arc<BoundQuery>,
 ) -> Result<SubqueryOutput<Vec<Row>>> {
-    let statistics = match bound.texts.is_empty() {
-        true => Arc::default(),
-        false => sum_statistics(source, spread, query, bound).await?,
-    };
+    let statistics = statistics(source, query, bound).await?;
+    let SubqueryOutput {
+        result: winners,
+        next,
+        stats,
+    } = find_in_shares(source, spread, (query, bound), &statistics).await?;
+    let mut source = Cow::Borrowed(source);
+    if !bound.compute.is_empty() {
+        // Scores and highlights need the postings of the winners.
+        let of_winners = source.with_share(&winners.segments());
+        source.to_mut().texts = with_global_texts(of_winners, bound, &statistics)
+            .await?
+            .texts;
+    }
+    Ok(SubqueryOutput {
+        result: fetch::rows(&source, bound, winners).await?,
+        next,
+        stats,
+    })
+}
+
+async fn find_in_shares(
+    source: &Source,
+    spread: &Spread,
+    (query, bound): (&Query, &Arc<BoundQuery>),
+    statistics: &Arc<[Corpus]>,
+) -> Result<SubqueryOutput<Winners>> {
     let (parts, mut stats) = prune_segments(source, bound.filter.as_ref());
     let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
     let (attribute, indexes) = (indexed_attribute(bound), source.vector_indexes.iter());
@@ -118,10 +181,10 @@ async fn find_rows_in_shares(
         if bound.texts.is_empty() {
             return tail::scan(source, bound, f64::INFINITY).await;
         }
-        let tail = with_global_texts(source.with_share(&[]), bound, &statistics).await?;
+        let tail = with_global_texts(source.with_share(&[]), bound, statistics).await?;
         tail::scan(&tail, bound, f64::INFINITY).await
     };
-    let task = rows_task(query, bound, &statistics);
+    let task = rows_task(query, bound, statistics);
     let (results, tail_top) = try_join(run_shares(source, spread, &shares, task), in_tail).await?;
     let (mut tops, mut candidates) = (Vec::new(), Vec::new());
     for (result, (_, numbers)) in results.into_iter().zip(&shares) {
@@ -140,16 +203,8 @@ async fn find_rows_in_shares(
         tops.extend(rerank(&parts, candidates, nearest).await?);
     }
     let (winners, next) = search::merge(source, bound, tail_top, tops, &mut stats).await?;
-    let mut source = Cow::Borrowed(source);
-    if !bound.compute.is_empty() {
-        // Scores and highlights need the postings of the winners.
-        let of_winners = source.with_share(&segments_of(&winners));
-        source.to_mut().texts = with_global_texts(of_winners, bound, &statistics)
-            .await?
-            .texts;
-    }
     Ok(SubqueryOutput {
-        result: fetch::rows(&source, bound, winners).await?,
+        result: winners,
         next,
         stats,
     })
@@ -173,6 +228,20 @@ fn rows_task(query: &Query, bound: &BoundQuery, statistics: &Arc<[Corpus]>) -> S
                 None => ScanTask::Rows(query, statistics),
             }
         }
+    }
+}
+
+/// The term statistics by which the rows of a source are scored. Errors: from the readers. Cancel safe.
+pub(in crate::read) async fn statistics(
+    source: &Source,
+    query: &Query,
+    bound: &BoundQuery,
+) -> Result<Arc<[Corpus]>> {
+    match (&source.statistics, &source.spread) {
+        _ if bound.texts.is_empty() => Ok(Arc::default()),
+        (Some(statistics), _) => Ok(Arc::clone(statistics)),
+        (None, Some(spread)) => sum_statistics(source, spread, query, bound).await,
+        (None, None) => Ok(Box::pin(count_terms(source, bound)).await?.into()),
     }
 }
 
@@ -202,15 +271,6 @@ async fn sum_statistics(
             .for_each(|(sum, corpus)| sum.add(corpus));
     }
     Ok(sums.into())
-}
-
-fn segments_of(winners: &Winners) -> Vec<usize> {
-    let (Winners::Ranked(winners) | Winners::Fetched(winners, _)) = winners;
-    let numbers = winners.iter().filter_map(|winner| match winner.address {
-        RowAddress::Segment { segment, .. } => Some(segment),
-        RowAddress::Tail { .. } => None,
-    });
-    Vec::from_iter(BTreeSet::from_iter(numbers))
 }
 
 /// Deals out segments. Those of one of these vector indexes stay together.

@@ -18,10 +18,12 @@ use super::index_fallback::UnreadableIndexes;
 use super::warmup::WarmupQueue;
 use crate::ThreadSafe;
 use crate::filter::RowMask;
+use crate::index::Corpus;
 use crate::index::tenants::Tenants;
 use crate::lsm::TailView;
 use crate::namespace::{NodeState, RecallFloor, View, Visibility};
 use crate::query::plan::Plan;
+use crate::query::reply::Row;
 use crate::query::search::synonyms::Thesaurus;
 use crate::runtime::ComputePool;
 use crate::segment::{SegmentReader, VectorIndexReader};
@@ -73,6 +75,12 @@ pub(crate) struct Source {
     pub(super) has_full_match: Option<Arc<SetOnce<bool>>>,
     /// The servers that share the work; `None` if this one does it all.
     pub(super) spread: Option<Arc<Spread>>,
+    /// The name that its rows carry, in a query over several namespaces.
+    pub(super) name: Option<Arc<str>>,
+    /// The other namespaces of such a query. Only the steps that say so read them.
+    pub(super) others: Arc<[Source]>,
+    /// The term statistics of the next search, if they count more rows than this server has in this namespace.
+    pub(super) statistics: Option<Arc<[Corpus]>>,
     /// The numbers of the segments to read, ascending; `None` for all.
     pub(super) share: Option<Arc<[usize]>>,
     /// Bytes that its scans may bring into the cache.
@@ -107,6 +115,9 @@ impl Source {
             thesaurus: None,
             has_full_match: None,
             spread: None,
+            name: None,
+            others: Arc::default(),
+            statistics: None,
             share: None,
             scan_bytes: shared.cache.scan_bytes(),
             work: None,
@@ -128,7 +139,36 @@ impl Source {
     /// Sets whether result rows carry explanations, and restarts the count of work.
     pub(super) fn with_explanations(mut self, should_explain: bool) -> Self {
         self.work = should_explain.then(Arc::default);
+        if !self.others.is_empty() {
+            let others = self.others.iter().cloned();
+            self.others = others
+                .map(|other| other.with_explanations(should_explain))
+                .collect();
+        }
         self
+    }
+
+    pub(super) fn without_explanations(&self) -> Self {
+        self.clone().with_explanations(false)
+    }
+
+    /// The sources of all namespaces of the query, this one first.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.others.iter())
+    }
+
+    /// The position of a row's namespace among the members.
+    pub(super) fn member_of(&self, row: &Row) -> usize {
+        let position = (self.members()).position(|member| member.name.as_ref() == row.namespace());
+        position.unwrap_or(0)
+    }
+
+    /// Returns a copy without the other namespaces.
+    pub(super) fn alone(&self) -> Self {
+        Self {
+            others: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// Returns a copy that reads at low priority and bypasses the cache: no query needs the blocks of a sampled exact search.

@@ -16,6 +16,7 @@ use crate::query::score::{BoundScore, TextClause};
 use crate::query::tiers::FullMatches;
 use crate::rows;
 use crate::text::{self, HighlightTerms};
+use crate::types::tokens::Derivation;
 use crate::types::{AttrId, Value};
 
 /// The scoring state of all text clauses of a query.
@@ -104,7 +105,7 @@ impl Texts {
             let postings = clause.postings(part)?;
             for (token_index, token) in clause.text.tokens.iter().enumerate() {
                 if postings.has(token_index, row)? {
-                    terms.insert(token.clone());
+                    terms.insert(Derivation::letters(token).into());
                 }
             }
         }

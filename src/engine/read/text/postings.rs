@@ -23,6 +23,9 @@ use crate::segment::TextQuery;
 
 /// Returns a copy of a source with the query's text clauses loaded. Errors: from the readers, naming the segment. Cancel safe.
 pub(in crate::read) async fn with_texts(source: &Source, query: &BoundQuery) -> Result<Source> {
+    if let Some(statistics) = &source.statistics {
+        return Box::pin(with_global_texts(source.clone(), query, statistics)).await;
+    }
     let texts = if query.texts.is_empty() {
         None
     } else {

@@ -22,9 +22,13 @@ use crate::types::{AttrId, FullText};
 /// The document frequencies of some tokens, by attribute.
 pub(in crate::read) type Frequencies = BTreeMap<String, BTreeMap<Box<str>, u64>>;
 
-/// The terms of one attribute. Every call is cancel safe, and fails with the errors of the readers, naming the segment.
+/// The terms of one attribute, in all namespaces of a source. Every call is cancel safe, and fails with the errors of the readers,
+/// naming the segment.
+pub(super) struct Vocabulary<'a>(Vec<MemberTerms<'a>>);
+
+/// The same in one namespace.
 #[derive(Clone, Copy)]
-pub(super) struct Vocabulary<'a> {
+struct MemberTerms<'a> {
     source: &'a Source,
     attr: AttrId,
     settings: FullText,
@@ -35,35 +39,22 @@ pub(super) struct Vocabulary<'a> {
 impl<'a> Vocabulary<'a> {
     /// Errors: `Internal` if the attribute has no full-text search.
     pub(super) fn new(source: &'a Source, name: &str) -> Result<Self> {
-        let attribute = source.schema.get(name);
-        let (attr, settings) = attribute
-            .and_then(|attribute| Some((attribute.id, attribute.full_text?)))
-            .ok_or_else(|| {
-                Error::internal(format!("a word searches `{name}`, which has no text index"))
-            })?;
-        Ok(Self {
-            source,
-            attr,
-            settings,
-            detail: TextDetail::Frequencies,
-            counts_hidden_rows: false,
-        })
+        let members = source
+            .members()
+            .map(|member| MemberTerms::new(member, name));
+        members.collect::<Result<_>>().map(Self)
     }
 
-    /// Returns a copy whose counts also fetch what a search needs to find the positions of those terms.
-    pub(super) fn before_search(self) -> Self {
-        Self {
-            detail: TextDetail::Positions,
-            ..self
-        }
+    /// Makes its counts also fetch what a search needs to find the positions of those terms.
+    pub(super) fn before_search(mut self) -> Self {
+        (self.0.iter_mut()).for_each(|member| member.detail = TextDetail::Positions);
+        self
     }
 
-    /// Returns a copy whose counts are upper bounds, which take no posting lists.
-    pub(super) fn with_hidden_rows(self) -> Self {
-        Self {
-            counts_hidden_rows: true,
-            ..self
-        }
+    /// Makes its counts upper bounds, which take no posting lists.
+    pub(super) fn with_hidden_rows(mut self) -> Self {
+        (self.0.iter_mut()).for_each(|member| member.counts_hidden_rows = true);
+        self
     }
 
     /// Counts the visible documents that contain each of the ascending, distinct `tokens`.
@@ -86,6 +77,70 @@ impl<'a> Vocabulary<'a> {
             .having
             .iter()
             .any(|count| *count > 0))
+    }
+
+    async fn count(&self, tokens: QueryTokens) -> Result<Corpus> {
+        let mut counts = Vec::new();
+        for member in &self.0 {
+            counts.push(member.count(tokens.clone()));
+        }
+        let mut sum = Corpus::default();
+        (future::try_join_all(counts).await?.iter()).for_each(|corpus| sum.add(corpus));
+        Ok(sum)
+    }
+
+    /// The number of terms in the dictionaries of all segments.
+    pub(super) async fn size(&self) -> Result<u64> {
+        let mut sizes = Vec::new();
+        for member in &self.0 {
+            sizes.push(member.size());
+        }
+        Ok(future::try_join_all(sizes).await?.into_iter().sum())
+    }
+
+    /// The terms that begin with one of `prefixes` and pass `keep`, also those of hidden documents, some more than once.
+    pub(super) async fn terms(
+        &self,
+        mut prefixes: Vec<String>,
+        keep: impl Fn(&str) -> bool + Send + Sync + 'static,
+    ) -> Result<Vec<Box<str>>> {
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|later, earlier| later.starts_with(earlier.as_str()));
+        self.scan(Some(prefixes.into()), Arc::new(keep)).await
+    }
+
+    /// Like [`Self::terms`], for those with accents or punctuation, of which each segment caches a list.
+    pub(super) async fn terms_with_other_spellings(
+        &self,
+        keep: impl Fn(&str) -> bool + Send + Sync + 'static,
+    ) -> Result<Vec<Box<str>>> {
+        self.scan(None, Arc::new(keep)).await
+    }
+
+    async fn scan(&self, prefixes: Option<Arc<[String]>>, keep: TermTest) -> Result<Vec<Box<str>>> {
+        let mut scans = Vec::new();
+        for member in &self.0 {
+            scans.push(member.scan(prefixes.clone(), Arc::clone(&keep)));
+        }
+        Ok(future::try_join_all(scans).await?.concat())
+    }
+}
+
+impl<'a> MemberTerms<'a> {
+    fn new(source: &'a Source, name: &str) -> Result<Self> {
+        let attribute = source.schema.get(name);
+        let (attr, settings) = attribute
+            .and_then(|attribute| Some((attribute.id, attribute.full_text?)))
+            .ok_or_else(|| {
+                Error::internal(format!("a word searches `{name}`, which has no text index"))
+            })?;
+        Ok(Self {
+            source,
+            attr,
+            settings,
+            detail: TextDetail::Frequencies,
+            counts_hidden_rows: false,
+        })
     }
 
     /// Counts tokens, and then a prefix, for which only 0 is exact. A part that hides no row needs only its dictionary.
@@ -157,8 +212,7 @@ impl<'a> Vocabulary<'a> {
             .map_err(|error| with_segment_context(error, reader.segment()))
     }
 
-    /// The number of terms in the dictionaries of all segments.
-    pub(super) async fn size(&self) -> Result<u64> {
+    async fn size(&self) -> Result<u64> {
         let attr = self.attr;
         let size = |part: Part| async move {
             let footer = part.or_fall_back(part.reader.footer().await);
@@ -173,25 +227,6 @@ impl<'a> Vocabulary<'a> {
             .try_collect()
             .await?;
         Ok(sizes.into_iter().sum())
-    }
-
-    /// The terms that begin with one of `prefixes` and pass `keep`, also those of hidden documents, some more than once.
-    pub(super) async fn terms(
-        &self,
-        mut prefixes: Vec<String>,
-        keep: impl Fn(&str) -> bool + Send + Sync + 'static,
-    ) -> Result<Vec<Box<str>>> {
-        prefixes.sort_unstable();
-        prefixes.dedup_by(|later, earlier| later.starts_with(earlier.as_str()));
-        self.scan(Some(prefixes.into()), Arc::new(keep)).await
-    }
-
-    /// Like [`Self::terms`], for those with accents or punctuation, of which each segment caches a list.
-    pub(super) async fn terms_with_other_spellings(
-        &self,
-        keep: impl Fn(&str) -> bool + Send + Sync + 'static,
-    ) -> Result<Vec<Box<str>>> {
-        self.scan(None, Arc::new(keep)).await
     }
 
     async fn scan(&self, prefixes: Option<Arc<[String]>>, keep: TermTest) -> Result<Vec<Box<str>>> {

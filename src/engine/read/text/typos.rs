@@ -17,17 +17,13 @@ const WORDS_MAX: usize = 8;
 /// Lookups that run concurrently.
 const LOOKUP_CONCURRENCY: usize = 4;
 
-/// Corrects the words whose document frequency is 0. Errors: from the readers, naming the segment. Cancel safe.
+/// Corrects words, each given with the document frequency that a replacement must far exceed. Errors: from the readers, naming the segment. Cancel safe.
 pub(in crate::read) async fn correct(
     source: &Source,
-    words: &[(Word, u64)],
+    words: &[(&Word, u64)],
 ) -> Result<Vec<Correction>> {
-    let absent_words = words
-        .iter()
-        .filter(|(_, frequency)| *frequency == 0)
-        .take(WORDS_MAX);
-    let corrections: Vec<_> = absent_words
-        .map(|(word, _)| correct_word(source, word, 0))
+    let corrections: Vec<_> = (words.iter().take(WORDS_MAX))
+        .map(|(word, frequency)| correct_word(source, word, *frequency))
         .collect();
     let corrections: Vec<Option<Correction>> = stream::iter(corrections)
         .buffered(LOOKUP_CONCURRENCY)

@@ -8,10 +8,11 @@ use futures::future::{FutureExt, OptionFuture, try_join, try_join_all};
 
 use super::terms::{Frequencies, Vocabulary};
 use crate::error::Result;
-use crate::query::search::variants::{TypedWord, Variant, may_write_any, variant_weight};
+use crate::query::search::variants::{TypedWord, Variant, may_write_any, rarity, variant_weight};
 use crate::query::tiers::WORDS_MAX;
 use crate::read::source::Source;
 use crate::text::QueryTokens;
+use crate::types::Tokenizer;
 
 /// Terms up to which the dictionaries of an attribute are read whole, which finds words inside longer terms too.
 pub(in crate::read) const WHOLE_DICTIONARY_TERMS_MAX: u64 = 300_000;
@@ -19,11 +20,21 @@ pub(in crate::read) const WHOLE_DICTIONARY_TERMS_MAX: u64 = 300_000;
 const LOOKED_UP_WORDS_MAX: usize = 32;
 const PREFIXES_MAX: usize = 8;
 
+/// The average tokens from which an attribute is long, and the times that it must be longer than a short one.
+const LONG_TEXT_TOKENS_MIN: f64 = 40.0;
+const LENGTH_RATIO_MIN: f64 = 4.0;
+
 /// The outcome of looking up the words of a search.
 pub(in crate::read) struct FoundWords {
     pub(in crate::read) variants: Vec<Variant>,
     /// The frequencies of the words as typed.
     pub(in crate::read) frequencies: Frequencies,
+    /// The frequencies of the words' stems, summed over the attributes.
+    pub(in crate::read) stem_frequencies: BTreeMap<String, u64>,
+    /// The attributes that are far shorter than a long one.
+    pub(in crate::read) short_attributes: Vec<String>,
+    /// The score of a text of average length that has each word once.
+    pub(in crate::read) ideal_score: f64,
 }
 
 /// Finds the variants of the words. In a long search only unknown words get any: the others would slow it down, and seldom change
@@ -50,13 +61,62 @@ pub(in crate::read) async fn find(source: &Source, words: &[TypedWord]) -> Resul
         variants.push(lookup.variants(&known_words));
     }
     let variants = try_join_all(variants).await?.concat();
+    let mut stem_frequencies = BTreeMap::new();
+    for Lookup { words, counts, .. } in &lookups {
+        for word in words {
+            *stem_frequencies
+                .entry(trim(&word.text).to_owned())
+                .or_insert(0) += counts.of_stem(word);
+        }
+    }
+    let ideal_score = ideal_score(&lookups);
+    let short_attributes = short_attributes(source, &lookups);
     let frequencies = lookups
         .into_iter()
         .map(|lookup| (lookup.attribute.to_owned(), lookup.counts.by_term));
     Ok(FoundWords {
         variants,
         frequencies: frequencies.collect(),
+        stem_frequencies,
+        short_attributes,
+        ideal_score,
     })
+}
+
+fn trim(word: &str) -> &str {
+    word.trim_matches(|character: char| !character.is_alphanumeric())
+}
+
+/// Each word counts by its rarity in the attribute in which it is most common.
+fn ideal_score(lookups: &[Lookup<'_>]) -> f64 {
+    let mut scores: BTreeMap<&str, f64> = BTreeMap::new();
+    let n_texts = lookups.iter().map(|lookup| lookup.counts.n_texts).max();
+    for Lookup { words, counts, .. } in lookups {
+        for word in words {
+            let n_with_word = counts
+                .of(&word.terms)
+                .unwrap_or(0)
+                .max(counts.of_stem(word));
+            let score = word.weight() * rarity(n_with_word, n_texts.unwrap_or(0));
+            let lowest = scores.entry(&word.text).or_insert(score);
+            *lowest = lowest.min(score);
+        }
+    }
+    scores.values().sum()
+}
+
+/// Attributes with an older tokenizer keep their scores.
+fn short_attributes(source: &Source, lookups: &[Lookup<'_>]) -> Vec<String> {
+    let length =
+        |lookup: &Lookup<'_>| lookup.counts.n_tokens as f64 / lookup.counts.n_texts.max(1) as f64;
+    let longest = lookups.iter().map(length).fold(0.0, f64::max);
+    let is_short = |lookup: &&Lookup<'_>| {
+        let settings = (source.schema.get(lookup.attribute)).and_then(|schema| schema.full_text);
+        settings.is_some_and(|settings| settings.analysis.tokenizer == Tokenizer::MultilingualV2)
+            && longest >= LONG_TEXT_TOKENS_MIN.max(LENGTH_RATIO_MIN * length(lookup))
+    };
+    let short_lookups = lookups.iter().filter(is_short);
+    Vec::from_iter(short_lookups.map(|lookup| lookup.attribute.to_owned()))
 }
 
 /// The words of a search in one attribute.
@@ -64,7 +124,7 @@ struct Lookup<'a> {
     attribute: &'a str,
     vocabulary: Vocabulary<'a>,
     words: Vec<TypedWord>,
-    /// The texts of those that a visible document has as typed.
+    /// The texts of those that a visible document has as typed or by their stems.
     known_words: Vec<String>,
     counts: Counts,
     /// The candidates of a short search, if all its words are known.
@@ -86,6 +146,7 @@ struct Candidates {
 struct Counts {
     by_term: BTreeMap<Box<str>, u64>,
     n_texts: u64,
+    n_tokens: u64,
 }
 
 impl Counts {
@@ -98,7 +159,13 @@ impl Counts {
         Ok(Self {
             by_term: terms.into_iter().zip(corpus.having).collect(),
             n_texts: corpus.texts,
+            n_tokens: corpus.tokens,
         })
+    }
+
+    fn of_stem(&self, word: &TypedWord) -> u64 {
+        let count = word.stem.as_ref().and_then(|stem| self.of(stem));
+        count.unwrap_or(0)
     }
 
     /// The frequency of the rarest term; `None` for a mere prefix.
@@ -159,7 +226,9 @@ impl<'a> Lookup<'a> {
         } else {
             vocabulary
         };
-        let counts = Counts::load(&vocabulary, words.iter().map(|word| &word.terms).collect());
+        let stems = words.iter().filter_map(|word| word.stem.as_ref());
+        let forms = words.iter().map(|word| &word.terms).chain(stems);
+        let counts = Counts::load(&vocabulary, forms.collect());
         // Beside the counts, so that a first query takes few round trips.
         let likely_candidates = is_short.then_some(async {
             let terms = stored_terms(&vocabulary, words.as_slice().into()).await?;
@@ -171,6 +240,7 @@ impl<'a> Lookup<'a> {
         for word in &words {
             let is_known = match (counts.of(&word.terms), &word.terms.prefix) {
                 (Some(1..), _) => true,
+                _ if counts.of_stem(word) > 0 => true,
                 (_, Some((_, prefix))) => vocabulary.has_prefix(prefix).await?,
                 (_, None) => false,
             };

@@ -40,6 +40,7 @@ fn all(allow_degraded: bool) -> Query {
         rank_by: RankBy::Id,
         limit: 100,
         per: None,
+        refinement: None,
         offset: 0,
         paging: Paging::Off,
         filter: None,

@@ -106,6 +106,7 @@ pub fn bind(
         current_schema,
         write.schema.as_ref(),
         write.origin.is_cast(),
+        format_level,
     )?;
     check_prepared(&new_schema, write)?;
     let declared_schema = write.indexes_new_text.then(|| new_schema.clone());

@@ -22,7 +22,7 @@ pub fn bind_schema(
     metric: Option<DistanceMetric>,
     format_level: u16,
 ) -> Result<NamespaceSchema> {
-    let mut new_schema = declare(current_schema, Some(spec), false)?;
+    let mut new_schema = declare(current_schema, Some(spec), false, format_level)?;
     NewVectors::new(current_schema, format_level).admit(current_schema, &mut new_schema)?;
     finalize(&mut new_schema, Some(spec), metric)?;
     Ok(new_schema)
@@ -83,6 +83,7 @@ pub(super) fn declare(
     current_schema: &NamespaceSchema,
     spec: Option<&SchemaSpec>,
     casts: bool,
+    format_level: u16,
 ) -> Result<NamespaceSchema> {
     let mut new_schema = current_schema.clone();
     let Some(spec) = spec else {
@@ -116,7 +117,7 @@ pub(super) fn declare(
         .iter()
         .filter(|(name, _)| !system::is_expiry_field(name))
     {
-        declare_attribute(&mut new_schema, name, attribute)?;
+        declare_attribute(&mut new_schema, name, attribute, format_level)?;
     }
     tenant::check(&new_schema)?;
     embedding::declare(current_schema, &mut new_schema, spec)?;
@@ -163,6 +164,7 @@ fn declare_attribute(
     new_schema: &mut NamespaceSchema,
     name: &str,
     spec: &AttributeSpec,
+    format_level: u16,
 ) -> Result<()> {
     schema::validate_attribute_name(name)?;
     if !spec.kind.may_filter() && spec.filterable == Some(true) {
@@ -195,7 +197,7 @@ fn declare_attribute(
     let Some(existing) = new_schema.attributes.get_mut(name) else {
         let (regex, glob) = (spec.regex == Some(true), spec.glob == Some(true));
         let fuzzy = spec.fuzzy == Some(true);
-        let full_text = full_text(name, spec, None)?;
+        let full_text = full_text(name, spec, None, format_level)?;
         let is_embedded = matches!(spec.embed, Some(EmbedChange::Declare(_)));
         // Attributes for full-text, pattern or vector search are rarely filtered on too, and the extra index is costly.
         let is_searched = regex || glob || fuzzy || full_text.is_some() || is_embedded;
@@ -231,7 +233,7 @@ fn declare_attribute(
         existing.regex = spec.regex.unwrap_or(existing.regex);
         existing.glob = spec.glob.unwrap_or(existing.glob);
         existing.fuzzy = spec.fuzzy.unwrap_or(existing.fuzzy);
-        existing.full_text = full_text(name, spec, existing.full_text)?;
+        existing.full_text = full_text(name, spec, existing.full_text, format_level)?;
     }
     Ok(())
 }
@@ -271,13 +273,14 @@ fn full_text(
     name: &str,
     spec: &AttributeSpec,
     current_options: Option<FullText>,
+    format_level: u16,
 ) -> Result<Option<FullText>> {
     let change = match &spec.full_text {
         None => return Ok(current_options),
         Some(None) => return Ok(None),
         Some(Some(change)) => change,
     };
-    let text = change.of(current_options);
+    let text = change.of(current_options.or(Some(FullText::at_level(format_level))));
     text.check()
         .map_err(|problem| Error::invalid(format!("attribute `{name}`: {problem}")))?;
     let is_list = spec.kind == AttributeType::Array(ScalarType::String);

@@ -93,9 +93,15 @@ impl EmbeddingPlan {
         current_schema: &NamespaceSchema,
         write: &WriteBatch,
         now: Timestamp,
+        format_level: u16,
     ) -> Result<Self> {
         // A schema alone may also cast attributes.
-        let schema = schema::declare(current_schema, write.schema.as_ref(), !write.has_values())?;
+        let schema = schema::declare(
+            current_schema,
+            write.schema.as_ref(),
+            !write.has_values(),
+            format_level,
+        )?;
         let target_plan = |(name, embedding): (&str, &Embedding)| TargetPlan {
             name: name.into(),
             embedding: embedding.clone(),

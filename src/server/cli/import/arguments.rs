@@ -20,11 +20,6 @@ pub(in crate::cli) const NESTING_KEY: &str = "$nesting";
 /// The entry of a schema file that is `true` if some documents lack a vector.
 pub(in crate::cli) const OPTIONAL_VECTORS_KEY: &str = "$optional_vectors";
 
-/// The declaration of a new attribute for prose. The default model knows English, so its words are stemmed as such.
-pub(super) fn searchable_text() -> Value {
-    json!({"type": "string", "full_text_search": {"stemming": true, "remove_stopwords": true}})
-}
-
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ImportArgs {
     #[command(flatten)]
@@ -148,12 +143,8 @@ impl ImportArgs {
         self.embedded_attribute = self.embed.clone().map(|name| {
             let stored = &stored_schema[&name];
             let model = self.model.as_deref().or(stored["embed"]["model"].as_str());
-            let mut declaration = if stored.is_null() {
-                searchable_text()
-            } else {
-                json!({"type": "string"})
-            };
-            declaration["embed"] = model.unwrap_or(ModelSettings::DEFAULT_NAME).into();
+            let model = model.unwrap_or(ModelSettings::DEFAULT_NAME);
+            let declaration = json!({"type": "string", "embed": model});
             (name, declaration)
         });
     }

@@ -17,8 +17,12 @@ use super::walk::enumerate;
 use super::writer::Writer;
 use crate::cli::client::Client;
 use crate::error::Result;
+use crate::files::language::TextSample;
 use crate::files::text::Text;
 use crate::types::NamespaceName;
+
+/// Files whose first chunks show the language. Fewer files give more chunks each.
+const SAMPLED_FILES: usize = 32;
 
 /// The counts of files, and of the chunks that were written.
 #[derive(Debug, Default, serde::Serialize)]
@@ -71,6 +75,26 @@ pub(super) async fn import(
         .find(|source| stored_files.contains_key(*source))
     {
         writer.check_text_attribute(source).await?;
+    }
+    let sample = || {
+        let (mut sample, step) = (
+            TextSample::default(),
+            sources.files.len() / SAMPLED_FILES + 1,
+        );
+        let files = sources.files.iter().step_by(step);
+        // An unreadable file is reported when its turn comes.
+        for (file, _) in files.filter_map(|(source, path)| read(source, path).ok()) {
+            let chunks = file
+                .chunks
+                .iter()
+                .take(SAMPLED_FILES.div_ceil(sources.files.len()));
+            chunks.for_each(|chunk| sample.add(&chunk.text));
+        }
+        sample
+    };
+    let note = tokio::task::block_in_place(|| writer.choose_analysis(sample));
+    if let Some(note) = note.filter(|_| !args.json && !sources.files.is_empty()) {
+        eprintln!("  {}", flags::in_message(&note));
     }
     writer.declare().await?;
     writer.update_roots(&sources, &stored_files).await?;

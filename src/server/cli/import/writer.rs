@@ -6,13 +6,14 @@ use backon::Retryable;
 use futures::StreamExt;
 use serde_json::{Map, Value, json};
 
-use super::arguments::{ImportArgs, searchable_text};
+use super::arguments::ImportArgs;
 use super::chunks::ChunkedFile;
 use super::sources::{Sources, StoredFile, StoredFiles};
 use super::transfer::BACKOFF;
 use crate::cli::client::{Client, ImportCall, NamespaceCall, sleep};
 use crate::error::{Error, ErrorKind, Result};
-use crate::types::NamespaceName;
+use crate::files::language::TextSample;
+use crate::types::{Language, NamespaceName};
 
 /// The attribute with the folder that a relative source starts from.
 const ROOT: &str = "source_root";
@@ -33,6 +34,8 @@ pub(super) struct Writer<'a> {
     client: &'a Client,
     name: &'a NamespaceName,
     text_attribute: &'a str,
+    /// Whether `--schema` decides on the full-text search of that attribute.
+    is_text_declared: bool,
     schema: Map<String, Value>,
     stored_schema: &'a Value,
     args: &'a ImportArgs,
@@ -68,10 +71,15 @@ impl<'a> Writer<'a> {
             )));
         }
         let mut schema = args.declarations(None)?.unwrap_or_default();
+        let declaration = schema.get(text_attribute);
+        let is_text_declared = declaration.is_some_and(|declaration| {
+            args.embed.is_none() || declaration.get("full_text_search").is_some()
+        });
         let own_attributes = OWN_ATTRIBUTES.map(|(name, kind)| (name, Value::from(kind)));
-        let defaults = own_attributes
-            .into_iter()
-            .chain([("id", "string".into()), (text_attribute, searchable_text())]);
+        let defaults = own_attributes.into_iter().chain([
+            ("id", "string".into()),
+            (text_attribute, json!({"type": "string"})),
+        ]);
         for (name, declaration) in defaults.filter(|(name, _)| stored_schema[name].is_null()) {
             schema.entry(name).or_insert(declaration);
         }
@@ -79,12 +87,29 @@ impl<'a> Writer<'a> {
             client,
             name,
             text_attribute,
+            is_text_declared,
             schema,
             stored_schema,
             args,
             rows: Vec::new(),
             outdated: Vec::new(),
         })
+    }
+
+    /// Has a new text attribute indexed for full-text search in the language of a sample, unless the user has declared it. Returns
+    /// the note on that.
+    pub(super) fn choose_analysis(
+        &mut self,
+        sample: impl FnOnce() -> TextSample,
+    ) -> Option<String> {
+        let name = self.text_attribute;
+        if !self.stored_schema[name].is_null() || self.is_text_declared {
+            return None;
+        }
+        // The default model knows English.
+        let choice = sample().choose(Some(Language::English));
+        self.schema.get_mut(name)?["full_text_search"] = choice.to_json();
+        Some(choice.note(name))
     }
 
     async fn call(&self, call: NamespaceCall<'_>) -> Result<Value> {

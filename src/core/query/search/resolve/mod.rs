@@ -21,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::filter;
 use crate::query::attribute::not_found;
 use crate::query::request::{SearchBox, SearchField};
+use crate::query::tiers::WORDS_MAX;
 use crate::text::analyze_query;
 use crate::types::filter::{Filter, TermRange};
 use crate::types::{Analysis, NamespaceSchema, limits, system};
@@ -35,6 +36,11 @@ const PASS_COST: usize = 32;
 const BOOST_MIN: f64 = 1e-6;
 const BOOST_MAX: f64 = 1e6;
 const WARNINGS_MAX: usize = 16;
+/// The factor on a short attribute beside a long one, which mostly repeats its words.
+const SHORT_FIELD_WEIGHT: f64 = 0.5;
+
+/// The saturation of a word that a long text repeats, as `k3` of BM25.
+const REPETITION_SATURATION: f64 = 8.0;
 
 /// The role of a clause in its query.
 #[derive(Debug, Clone, Copy, Default)]
@@ -71,7 +77,14 @@ pub(super) fn resolve(
     schema: &NamespaceSchema,
     spellings: &StoredSpellings,
 ) -> Result<Translation> {
-    let fields = &default_fields(search, schema)?;
+    let requested_fields = &default_fields(search, schema)?;
+    let mut fields = requested_fields.clone();
+    for field in &mut fields {
+        if spellings.short_attributes.contains(&field.attribute) {
+            field.weight *= SHORT_FIELD_WEIGHT;
+        }
+    }
+    let fields = &fields;
     let mut resolver = Resolver {
         schema,
         search,
@@ -133,7 +146,7 @@ pub(super) fn resolve(
         is_by_meaning: false,
         words: resolver.words,
         typed_words: resolver.typed_words,
-        tiers: tiers(&plain_words, fields),
+        tiers: tiers(&plain_words, requested_fields),
         plain_words,
         interpretation,
     })
@@ -168,6 +181,22 @@ fn default_fields(search: &SearchBox, schema: &NamespaceSchema) -> Result<Vec<Se
             weight: 1.0,
         })
         .collect())
+}
+
+/// The factor on each word that a text repeats, which the parser keeps only once.
+fn repetition_weights(text: &str) -> BTreeMap<String, f64> {
+    let mut weights = BTreeMap::new();
+    for word in text.split_whitespace().take(limits::TEXT_QUERY_CHARS_MAX) {
+        *weights.entry(word).or_insert(0.0) += 1.0;
+    }
+    let saturate = |count: f64| {
+        (100.0 * count * (REPETITION_SATURATION + 1.0) / (count + REPETITION_SATURATION)).round()
+            / 100.0
+    };
+    let repeated_words = weights.into_iter().filter(|(_, count)| *count > 1.0);
+    repeated_words
+        .map(|(word, count)| (word.to_owned(), saturate(count)))
+        .collect()
 }
 
 /// The operand at `position` written together with the one before and the one after it, as far as they are plain words.
@@ -224,6 +253,11 @@ impl Resolver<'_> {
         // Values of one attribute are alternatives: `colour:red colour:blue`.
         let mut values: BTreeMap<String, Vec<Clause>> = BTreeMap::new();
         let mut n_stop_words = 0;
+        // A question or a paragraph repeats what it is about. In a few words, as in `new york new york`, their order counts instead.
+        let repetitions = match context.is_root && operands.len() > WORDS_MAX {
+            true => repetition_weights(&self.search.text),
+            false => BTreeMap::new(),
+        };
         for (position, (sign, ast)) in operands.iter().enumerate() {
             let word = plain_word(*sign, ast);
             let is_dispensable = operands.len() > 1
@@ -248,6 +282,10 @@ impl Resolver<'_> {
                     usize::from(word.is_some_and(|word| word.text.contains(char::is_alphanumeric)));
                 continue;
             };
+            let weight = word
+                .and_then(|word| repetitions.get(word.text))
+                .filter(|_| clause.is_ranked());
+            let clause = clause.boosted(weight.copied().unwrap_or(1.0));
             if context.is_root && occur != Occur::MustNot && clause.is_ranked() && !is_dispensable {
                 match (word, &mut self.plain_words) {
                     (Some(word), Some(words)) => words.push(PlainWord {

@@ -8,12 +8,16 @@ use crate::query::search::clause::Clause;
 use crate::query::search::condition::Column;
 use crate::query::search::leaf::Literal;
 use crate::query::search::typos::Word;
-use crate::query::search::variants::{Compound, TypedWord};
-use crate::text::{QueryTokens, analyze_query, is_unspaced};
-use crate::types::Analysis;
+use crate::query::search::variants::{Compound, TypedWord, WRITTEN_FORM_WEIGHT};
+use crate::text::{QueryTokens, analyze_query, is_stop_word, is_unspaced};
+use crate::types::{Analysis, Tokenizer};
 
 /// Letters of the longest text that is completed to find a stop word.
 const STOP_WORD_LETTERS_MAX: usize = 10;
+/// The factor on the stem of an unfinished word, beside its completions.
+const UNFINISHED_STEM_WEIGHT: f64 = 0.125;
+/// The factor on the single letters of a text without spaces, beside its bigrams. Some letters are words.
+const LETTER_WEIGHT: f64 = 0.25;
 
 impl Resolver<'_> {
     /// Resolves a word or phrase that may occur in any of `fields`.
@@ -38,8 +42,8 @@ impl Resolver<'_> {
         for SearchField { attribute, weight } in fields {
             let clause = match self.analysis(attribute) {
                 Some(analysis) => {
-                    analyses.push((attribute.clone(), analysis));
-                    self.text(attribute, &analysis, literal, context)
+                    analyses.push((attribute.clone(), analysis.as_written()));
+                    self.forms(attribute, &analysis, literal, context)
                 }
                 None => self.spend_budget(PASS_COST).map(|()| {
                     let filter = Column::find(attribute, self.schema)
@@ -149,17 +153,107 @@ impl Resolver<'_> {
         {
             for (attribute, term) in &suggestion.terms {
                 let field = fields.iter().find(|field| field.attribute == *attribute);
-                let text = Clause::Text {
-                    attribute: attribute.clone(),
-                    terms: QueryTokens::of([term.clone()]),
-                    slop: None,
-                };
                 let weight = weight * field.map_or(1.0, |field| field.weight);
-                clauses.push(Clause::Inexact(Box::new(text.boosted(weight))));
+                let mut forms = vec![(QueryTokens::of([term.clone()]), 1.0)];
+                if let Some(analysis) = self.analysis(attribute).filter(Analysis::has_both_forms) {
+                    forms[0].1 = WRITTEN_FORM_WEIGHT;
+                    let stem = (!is_stop_word(&analysis, term))
+                        .then(|| analyze_query(&analysis, &[term], false));
+                    forms.extend(
+                        stem.filter(|stem| !stem.is_empty())
+                            .map(|stem| (stem, 1.0 - WRITTEN_FORM_WEIGHT)),
+                    );
+                }
+                clauses.extend(forms.into_iter().map(|(terms, share)| {
+                    let text = Clause::Text {
+                        attribute: attribute.clone(),
+                        terms,
+                        slop: None,
+                    };
+                    Clause::Inexact(Box::new(text.boosted(weight * share)))
+                }));
             }
             weight /= 4.0;
         }
         clauses
+    }
+
+    /// A word or phrase in one attribute: as it is written, and as far as the index allows by its stems or its letters.
+    fn forms(
+        &mut self,
+        attribute: &str,
+        analysis: &Analysis,
+        literal: Literal<'_>,
+        context: Context,
+    ) -> Option<Clause> {
+        let written = self.text(attribute, &analysis.as_written(), literal, context)?;
+        let inexact = |terms: QueryTokens, slop: Option<u32>, weight: f64| {
+            let text = Clause::Text {
+                attribute: attribute.to_owned(),
+                terms,
+                slop,
+            };
+            // A phrase must score only where it matches.
+            match slop {
+                None => Clause::Inexact(Box::new(text.boosted(weight))),
+                Some(_) => text.boosted(weight),
+            }
+        };
+        let (mut clauses, leaves) = (Vec::new(), written.leaves());
+        let (terms, slop) = leaves.first().map(|leaf| (leaf.terms, leaf.slop))?;
+        let is_gram = |(_, term): &(usize, Box<str>)| term.starts_with(is_unspaced);
+        if analysis.tokenizer == Tokenizer::MultilingualV2
+            && context.is_optional
+            && !context.is_negated
+            && slop.is_none()
+            && terms.tokens.iter().any(is_gram)
+        {
+            let by_letter = Analysis {
+                max_token_length: 1,
+                ..analysis.as_written()
+            };
+            let mut letters = analyze_query(&by_letter, &[literal.text], false);
+            letters.tokens.retain(is_gram);
+            if letters.tokens.len() > 1 && letters.tokens.len() <= self.budget {
+                self.spend_budget(letters.tokens.len())?;
+                clauses.push(inexact(letters, None, LETTER_WEIGHT));
+            }
+        }
+        let has_stems = analysis.has_both_forms() && !terms.tokens.iter().all(is_gram);
+        // An unfinished word has no stem yet, and may not stay a stop word.
+        let is_unfinished = literal.is_prefix && slop.is_none();
+        if has_stems && (slop.is_some() || !is_stop_word(analysis, literal.text)) {
+            let is_open_phrase = literal.is_prefix && slop.is_some();
+            let stems = analyze_query(analysis, &[literal.text], is_open_phrase);
+            let weight = if is_unfinished {
+                UNFINISHED_STEM_WEIGHT
+            } else {
+                1.0 - WRITTEN_FORM_WEIGHT
+            };
+            clauses.push(inexact(stems, slop, weight));
+        }
+        // A stop word must not count more in a name than in a text.
+        let is_common = || {
+            analysis.tokenizer == Tokenizer::MultilingualV2
+                && slop.is_none()
+                && self.is_common(literal.text)
+        };
+        let weight = if !is_unfinished && (has_stems || is_common()) {
+            WRITTEN_FORM_WEIGHT
+        } else {
+            1.0
+        };
+        clauses.insert(0, written.boosted(weight));
+        Clause::any(clauses)
+    }
+
+    /// Whether a word is a stop word in a default attribute that has stems.
+    fn is_common(&self, word: &str) -> bool {
+        let mut analyses = self
+            .fields
+            .iter()
+            .filter_map(|field| self.analysis(&field.attribute));
+        analyses.any(|analysis| analysis.has_both_forms() && is_stop_word(&analysis, word))
     }
 
     fn text(

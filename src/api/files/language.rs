@@ -1,0 +1,112 @@
+//! The choice of a new attribute's text analysis, from a sample of its values.
+
+use serde_json::{Value, json};
+use whatlang::Lang;
+
+use crate::types::{FullTextChange, Language};
+
+/// Bytes of a sample, and of one value in it.
+const SAMPLE_BYTES_MAX: usize = 32 << 10;
+const VALUE_BYTES_MAX: usize = 1 << 10;
+/// Below it, the detector is guessing. Wrong stems do little harm, since words as they are written rank first.
+const CONFIDENCE_MIN: f64 = 0.5;
+/// Characters of the longest term: a SHA-512 digest.
+const TOKEN_LENGTH: u8 = 128;
+
+/// The beginnings of the first texts of an attribute.
+#[derive(Debug, Default)]
+pub struct TextSample(String);
+
+/// The analysis of a new attribute.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct AnalysisChoice {
+    detected: Option<Lang>,
+    stemmer: Option<Language>,
+}
+
+impl TextSample {
+    /// Whether further texts are ignored.
+    pub fn is_full(&self) -> bool {
+        self.0.len() >= SAMPLE_BYTES_MAX
+    }
+
+    /// Adds a text.
+    pub fn add(&mut self, text: &str) {
+        if !self.is_full() {
+            let beginning = &text[..text.floor_char_boundary(VALUE_BYTES_MAX)];
+            self.0.extend([beginning, "\n"]);
+        }
+    }
+
+    /// Whether most of its letters are not of the English alphabet.
+    pub(super) fn is_in_other_script(&self) -> bool {
+        let letters = self.0.chars().filter(|letter| letter.is_alphabetic());
+        2 * letters.clone().filter(char::is_ascii).count() < letters.count()
+    }
+
+    /// Detects the language. If that fails, the words get the stems of `fallback`.
+    pub fn choose(&self, fallback: Option<Language>) -> AnalysisChoice {
+        let info = whatlang::detect(&self.0).filter(|info| info.confidence() >= CONFIDENCE_MIN);
+        let detected = info.map(|info| info.lang());
+        AnalysisChoice {
+            detected,
+            stemmer: detected.map_or(fallback, stemmer),
+        }
+    }
+}
+
+impl AnalysisChoice {
+    /// The options of `full_text_search`. Stop words stay in the index, and the search box gives them little weight.
+    pub fn options(self) -> FullTextChange {
+        FullTextChange {
+            language: self.stemmer,
+            stemming: self.stemmer.map(|_| true),
+            max_token_length: Some(TOKEN_LENGTH),
+            ..FullTextChange::default()
+        }
+    }
+
+    /// The same options, as a request has them.
+    pub fn to_json(self) -> Value {
+        let language = self.stemmer.unwrap_or(Language::English).name();
+        json!({"language": language, "stemming": self.stemmer.is_some(), "max_token_length": TOKEN_LENGTH})
+    }
+
+    /// The note that tells the user of the choice.
+    pub fn note(self, attribute: &str) -> String {
+        let manner = match (self.detected.map(Lang::eng_name), self.stemmer) {
+            (Some(name), Some(_)) => format!(" in {name}, with its stems"),
+            (Some(name), None) => format!(" in {name}, without stems"),
+            (None, Some(language)) => format!(
+                " with the stems of `{}`, since its language is unclear (`schema`)",
+                language.name()
+            ),
+            (None, None) => String::new(),
+        };
+        format!("`{attribute}` is indexed for full-text search{manner}")
+    }
+}
+
+fn stemmer(language: Lang) -> Option<Language> {
+    Some(match language {
+        Lang::Ara => Language::Arabic,
+        Lang::Dan => Language::Danish,
+        Lang::Nld => Language::Dutch,
+        Lang::Eng => Language::English,
+        Lang::Fin => Language::Finnish,
+        Lang::Fra => Language::French,
+        Lang::Deu => Language::German,
+        Lang::Ell => Language::Greek,
+        Lang::Hun => Language::Hungarian,
+        Lang::Ita => Language::Italian,
+        Lang::Nob => Language::Norwegian,
+        Lang::Por => Language::Portuguese,
+        Lang::Ron => Language::Romanian,
+        Lang::Rus => Language::Russian,
+        Lang::Spa => Language::Spanish,
+        Lang::Swe => Language::Swedish,
+        Lang::Tam => Language::Tamil,
+        Lang::Tur => Language::Turkish,
+        _ => return None,
+    })
+}

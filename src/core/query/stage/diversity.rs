@@ -1,0 +1,91 @@
+//! Maximal marginal relevance: each next row is the one that is most relevant and least like those before it.
+
+use super::Choice;
+use crate::error::cancellation::checkpoint;
+use crate::error::{Error, Result};
+use crate::query::attribute::dense_vector;
+use crate::query::reply::{Dist, Row};
+use crate::query::request::Diversity;
+use crate::types::{DistanceMetric, NamespaceSchema, Value};
+use crate::vector::PreparedQuery;
+
+/// The cosine distance that a row without a vector has from all others: that of unrelated vectors.
+const UNRELATED: f64 = 1.0;
+
+#[derive(Debug, Clone)]
+pub(super) struct BoundDiversity {
+    pub(super) attribute: String,
+    pub(super) weight: f64,
+    /// The metric of the search, if that is by the same attribute. Its distances and those between rows then have one scale.
+    shared_metric: Option<DistanceMetric>,
+}
+
+impl BoundDiversity {
+    /// `ranked_by` is the vector attribute of the search. Errors: `InvalidRequest`.
+    pub(super) fn bind(
+        request: &Diversity,
+        ranked_by: Option<&str>,
+        schema: &NamespaceSchema,
+    ) -> Result<Self> {
+        let weight = request.weight;
+        if !(0.0..=1.0).contains(&weight) {
+            return Err(Error::invalid(format!(
+                "`diversity`: expected 0 to 1, found {weight}"
+            )));
+        }
+        let name = (request.attribute.as_deref().or(ranked_by)).or_else(|| schema.default_vector());
+        let name = name.ok_or_else(|| {
+            Error::invalid(
+                "`diversity` compares vectors, and no attribute has one for each row: embed a text",
+            )
+        })?;
+        let (attribute, _) = dense_vector(schema, name).map_err(|e| e.within("`diversity`"))?;
+        Ok(Self {
+            attribute: attribute.to_owned(),
+            weight,
+            shared_metric: schema.metric.filter(|_| ranked_by == Some(attribute)),
+        })
+    }
+
+    /// Takes `n_rows` of the `choices`, whose best is first and stays so. `rows` has the vector of each candidate.
+    pub(super) fn choose(&self, choices: Vec<Choice>, rows: &[Row], n_rows: usize) -> Vec<Choice> {
+        let first_dist = choices.first().and_then(|choice| choice.dist);
+        let shared_metric =
+            (self.shared_metric).filter(|_| matches!(first_dist, Some(Dist::Distance(_))));
+        let relevance = |choice: &Choice| match (choice.dist, first_dist) {
+            (Some(Dist::Score(score)), Some(Dist::Score(best))) if best > 0.0 => score / best,
+            (Some(Dist::Distance(distance)), _) => -distance,
+            _ => 0.0,
+        };
+        let vector =
+            |choice: &Choice| match rows.get(choice.candidate)?.attribute(&self.attribute)? {
+                Value::Vector(numbers) => Some(&numbers[..]),
+                _ => None,
+            };
+        // Each with its distance from the nearest chosen row.
+        let mut open: Vec<(Choice, f64)> = choices
+            .into_iter()
+            .map(|choice| (choice, f64::INFINITY))
+            .collect();
+        let (mut chosen, mut next) = (Vec::new(), 0);
+        while chosen.len() < n_rows && next < open.len() {
+            checkpoint();
+            let (choice, _) = open.remove(next);
+            chosen.push(choice);
+            let metric = shared_metric.unwrap_or(DistanceMetric::Cosine);
+            let last = vector(&choice).map(|vector| PreparedQuery::new(metric, vector));
+            let mut best_gain = f64::NEG_INFINITY;
+            next = 0;
+            for (position, (other, nearest)) in open.iter_mut().enumerate() {
+                let pair = last.as_ref().zip(vector(other));
+                let distance = pair.map_or(UNRELATED, |(last, other)| last.finite_distance(other));
+                *nearest = nearest.min(distance);
+                let gain = (1.0 - self.weight) * relevance(other) + self.weight * *nearest;
+                if gain > best_gain {
+                    (best_gain, next) = (gain, position);
+                }
+            }
+        }
+        chosen
+    }
+}

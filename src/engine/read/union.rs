@@ -1,0 +1,135 @@
+//! Runs a request on several namespaces, each in one state. The first one's source carries the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+
+use super::bind::{bind_off_loop, check_unindexed_scan};
+use super::output::ScanStats;
+use super::scan::policy::visible_schema;
+use super::source::Source;
+use super::view::open_source;
+use super::warmup::spawn_warmup;
+use super::{execute, explain};
+use crate::boxed;
+use crate::error::{Error, Result};
+use crate::namespace::{DueOnRead, Namespace, ReportDue, View};
+use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
+use crate::query::request::QueryRequest;
+use crate::query::union::{self, NamedSchema};
+use crate::types::NamespaceSchema;
+
+/// A namespace of a query, and the state that is read.
+pub(crate) type Member = (Arc<Namespace>, Arc<View>);
+
+fn visible_schemas<'a>(request: &QueryRequest, members: &'a [Member]) -> Vec<NamedSchema<'a>> {
+    let schema =
+        |(namespace, view): &'a Member| (&namespace.name, visible_schema(request, &view.schema));
+    members.iter().map(schema).collect()
+}
+
+/// The schema by which a request reads each member: what its policy shows of all.
+pub(crate) fn schemas(request: &QueryRequest, members: &[Member]) -> Vec<Arc<NamespaceSchema>> {
+    let all = visible_schemas(request, members);
+    let complete = |(_, own): &NamedSchema<'_>| match all.len() {
+        1 => Arc::clone(own),
+        _ => Arc::new(union::complete(own, request, &all)),
+    };
+    all.iter().map(complete).collect()
+}
+
+/// Checks that a request can compare the rows of its members. Errors: `InvalidRequest`.
+pub(crate) fn check(request: &QueryRequest, members: &[Member]) -> Result<()> {
+    union::check_attributes(request, &visible_schemas(request, members))
+}
+
+/// Runs a request on its members, its own namespace first. Errors: as for a query. Cancel safe.
+#[boxed]
+pub(crate) async fn run(
+    request: &QueryRequest,
+    report: ReportDue,
+    members: &[Member],
+) -> Result<QueryResponse> {
+    let Some((namespace, view)) = members.first() else {
+        return Err(Error::internal("a query has no namespace"));
+    };
+    let shared = &namespace.shared;
+    let began_ms = shared.clock.monotonic_ms();
+    check(request, members)?;
+    let no_segments = BTreeSet::new();
+    let (mut all_subqueries, mut openings) = (Vec::new(), Vec::new());
+    for ((namespace, view), schema) in members.iter().zip(schemas(request, members)) {
+        let subqueries = bind_off_loop(request, &schema, &shared.compute).await;
+        let name = &namespace.name;
+        let subqueries =
+            subqueries.map_err(|error| error.within(&format!("namespace `{name}`")))?;
+        if !request.explain {
+            check_unindexed_scan(&subqueries, view)?;
+        }
+        namespace.touch();
+        view.note_read();
+        report(namespace, DueOnRead::Upkeep(view));
+        all_subqueries.push(subqueries);
+        let cutoffs = namespace.cutoffs(view);
+        openings.push(open_source(
+            request,
+            namespace,
+            view,
+            (cutoffs, &no_segments),
+            schema,
+        ));
+    }
+    let mut sources = Vec::new();
+    for ((source, _), (namespace, _)) in try_join_all(openings).await?.into_iter().zip(members) {
+        sources.push(Source {
+            name: Some(namespace.name.as_str().into()),
+            ..source
+        });
+    }
+    let source = Source {
+        others: sources.split_off(1).into(),
+        ..sources.remove(0)
+    };
+    let ((found, reports), stats) = if request.explain {
+        let mut text = String::new();
+        for ((source, (namespace, view)), subqueries) in
+            source.members().zip(members).zip(&all_subqueries)
+        {
+            let plan = explain::plan::describe(source, view.seq, request, subqueries).await?;
+            text.extend(["namespace `", namespace.name.as_str(), "`\n", &plan]);
+        }
+        (
+            (vec![SubqueryResult::Plan(text)], Vec::new()),
+            ScanStats::default(),
+        )
+    } else {
+        let output =
+            execute::run(namespace, &source, request, all_subqueries.swap_remove(0)).await?;
+        (output.result, output.stats)
+    };
+    let mut coverage = Coverage {
+        as_of_seq: view.seq,
+        segments_searched: stats.segments_searched,
+        segments_pruned: stats.segments_pruned,
+        execution_us: shared.clock.monotonic_ms().saturating_sub(began_ms) * 1_000,
+        ..Coverage::default()
+    };
+    for (source, (namespace, _)) in source.members().zip(members) {
+        if source.unreadable.report_for_repair(namespace, report) {
+            shared.metrics.damage.unindexed_queries_total.inc();
+        }
+        spawn_warmup(namespace, &source.warmup, report);
+        coverage.rows_total += source.live_rows();
+        coverage.unindexed_rows += source.tail.live_rows;
+        coverage.bytes_total += source.live_bytes();
+    }
+    Ok(QueryResponse {
+        found,
+        reports,
+        coverage,
+        nesting: source.schema.nesting.clone(),
+        metric: source.schema.metric,
+        ..QueryResponse::default()
+    })
+}
