@@ -3,6 +3,8 @@
 use axum::http::header;
 use elacsym::config::{McpMode, Settings};
 use elacsym::http::router;
+use elacsym::runtime::SystemClock;
+use elacsym::types::Clock;
 use serde_json::{Value, json};
 
 use super::rig::Rig;
@@ -120,5 +122,52 @@ async fn search_by_meaning_has_no_total_and_every_other_search_counts_its_matche
         );
         assert_eq!(found.get("total").and_then(Value::as_u64), total, "{found}");
         assert_eq!(found.get("note").is_some(), total.is_none(), "{found}");
+    }
+}
+
+#[tokio::test]
+async fn search_groups_prefers_recent_documents_finds_similar_ones_and_adds_namespaces() {
+    let rig = Rig::new();
+    let schema = json!({"text": {"type": "string", "full_text_search": true}, "at": "datetime"});
+    let row = |id: u64, file: &str, text: &str, at: &str| json!({"id": id, "file": file, "text": text, "at": at, "vector": [id, 0]});
+    let (old, now) = (
+        "2001-01-01T00:00:00Z",
+        SystemClock::default().now().to_rfc3339(),
+    );
+    let rows = [
+        row(1, "a", "fox", old),
+        row(2, "a", "fox den", old),
+        row(4, "b", "fox den here", &now),
+    ];
+    for (name, rows) in [("t", &rows[..]), ("shared", &rows[..1])] {
+        rig.write_to(
+            name,
+            json!({"upsert_rows": rows, "schema": schema, "distance_metric": "euclidean_squared"}),
+        )
+        .await;
+    }
+    for (arguments, expected_ids) in [
+        (
+            json!({"query": "fox", "one_per": "file", "attributes": ["text"]}),
+            json!([1, 4]),
+        ),
+        (
+            json!({"query": "fox", "recent_by": "at", "half_life": "1d", "limit": 1}),
+            json!([4]),
+        ),
+        (json!({"similar_to": ["2"]}), json!([1, 4])),
+        (json!({"similar_to": [2], "max_distance": 1}), json!([1])),
+        (
+            json!({"query": "fox", "other_namespaces": ["shared"], "limit": 2}),
+            json!([1, 1]),
+        ),
+    ] {
+        let found = ok(&rig, "search", arguments.clone()).await;
+        let ids = found["documents"]
+            .as_array()
+            .expect("documents")
+            .iter()
+            .map(|document| document["id"].clone());
+        assert_eq!(Value::from_iter(ids), expected_ids, "{arguments}");
     }
 }

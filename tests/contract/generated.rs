@@ -16,7 +16,7 @@ const FOLDER: &str = "../../src/server/grpc/generated";
 /// Messages whose fields are those of an object in a JSON request, and in a JSON response. The server converts them by name.
 const IN_REQUESTS: &str =
     "Consistency Facet FullTextSearch LimitPer Point Quotas Search .vecstore.NamespaceQuotas";
-const IN_RESPONSES: &str = "AttributeSchema BatchResponse BulkLoadResponse CompactResponse EstimateResponse FullTextSearch Key \
+const IN_RESPONSES: &str = "Alias AliasPage AttributeSchema BatchResponse BulkLoadResponse CompactResponse EstimateResponse FullTextSearch Key \
     ListNamespacesResponse NamespaceDescription NamespaceSummary OperationError Quotas RowError Snapshot SnapshotList Tenant \
     TenantPage TenantStats Totals Traffic .vecstore.GetAggregateStatsResponse .vecstore.StatsResponse";
 

@@ -46,6 +46,54 @@ def test_writes_over_grpc_and_mcp_are_embedded(processes, provider):
     assert embedded_texts(server) == ["sea", "hill", "cake"]
 
 
+def test_grpc_queries_with_models_a_ranking_stage_and_an_alias_equal_those_over_http(processes, provider):
+    server = Node(processes, "--set=auth.refresh_ms=100", environment=provider.settings())
+    schema = {"text": SCHEMA["text"] | {"full_text_search": True}}
+    for name, texts in [("books", ["boat", "sea boat", "hill", "cake"]), ("shared", ["sea", "hill cake"])]:
+        rows = [{"id": id, "text": text, "shelf": id // 2} for id, text in enumerate(texts)]
+        server.post(f"/v2/namespaces/{name}", {"schema": schema, "upsert_rows": rows})
+    assert server.call("Admin.PutAlias", {"name": "live", "namespace": "books"}).namespace == "books"
+    assert [alias.name for alias in server.call("Admin.ListAliases", {}).aliases] == ["live"]
+
+    page, per = {"limit": 5, "include_attributes": ["text", "shelf"]}, {"attributes": ["shelf"], "limit": 1}
+    near, near_json = {"attribute": "text", "embed": {"text": "sea"}}, ["text", "ANN", ["Embed", "sea"]]
+    by_meaning, by_meaning_json = page | {"rank_by": {"ann": near}}, page | {"rank_by": near_json}
+    shelf, shelf_json = {"attribute": "shelf"}, ["Attribute", "shelf"]
+    stage = {"max_distance": 0.9, "candidates": 5, "min_score": 0.1}
+    rerank = {"model": "ranker", "attribute": "text", "query": "cake"}
+    search = {"search": {"query": "boat", "semantic": 0.4}}
+    for message, body in [
+        ({"query": by_meaning, "namespaces": ["shared"]}, by_meaning_json | {"namespaces": ["shared"]}),
+        ({"query": by_meaning, "rerank": rerank}, by_meaning_json | {"rerank_by": rerank}),
+        ({"query": page | search | {"ranking": {"diversity": {"weight": 0.9}}}}, page | search | {"diversity": 0.9}),
+        (
+            {"query": page | {"rank_by": {"ann": {"attribute": "text", "rows": [{"number": 0}]}}}},
+            page | {"rank_by": ["text", "ANN", ["Rows", 0]]},
+        ),
+        (
+            {"query": page | {"rank_by": {"score": {"sum": {"scores": [{"ann": near}, shelf]}}}, "ranking": stage}},
+            page | {"rank_by": ["Sum", [near_json, shelf_json]]} | stage,
+        ),
+        (
+            {"query": by_meaning | {"ranking": {"rescore_by": {"sum": {"scores": [{"relevance": {}}, shelf]}}}}},
+            by_meaning_json | {"rescore_by": ["Sum", [["Relevance"], shelf_json]]},
+        ),
+        (
+            {"queries": [by_meaning] * 2, "fusion": {"limit": 5, "limit_per": per}},
+            {"queries": [by_meaning_json] * 2, "rerank_by": ["RRF"], "limit": {"total": 5, "per": per}},
+        ),
+    ]:
+        (result,) = server.call("Query", message | {"namespace": "live"}).results
+        response = server.post(f"{BOOKS}/query", body)
+        expected = response.get("results", [response])[0]["rows"]
+        assert len(expected) > 1, body
+        assert [(row.id.number, row.namespace, row.dist) for row in result.rows] == [
+            (row["id"], row.get("$namespace", ""), pytest.approx(row["$dist"], abs=1e-6)) for row in expected
+        ], body
+    with fails("INVALID_ARGUMENT", "invalid_request", "found several"):
+        server.call("Query", {"namespace": "live", "query": page | {"rank_by": {"ann": near | {"vector": [1]}}}})
+
+
 def test_forwarded_write_is_embedded_once_and_traced(processes, provider):
     with Collector() as collector:
         tracing = collector.settings() | {"OTEL_BSP_SCHEDULE_DELAY": "50", "OTEL_TRACES_SAMPLER": "always_on"}

@@ -23,7 +23,8 @@ VECTOR = {"vector": [1, 0]}
 # The weakest key for each method, and a request. The namespace is in the metadata.
 CALLS = [
     ("anonymous", "VecStore.HealthCheck", {}),
-    ("stranger", "ListNamespaces", {}),
+    ("stranger", "ListNamespaces Admin.ListAliases", {}),
+    ("stranger", "Admin.GetAlias", {"name": "none"}),
     ("restricted", "Query StreamQuery Explain", QUERY),
     ("restricted", "FollowChanges", {"since": {"seq": 0}, "query": {"include_all_attributes": True}}),
     ("restricted", "GetDocument", {"id": {"text": "1"}}),
@@ -44,6 +45,8 @@ CALLS = [
     ("writer", "Admin.Branch", {"source": "acme-2"}),
     ("writer", "Admin.CreateSnapshot VecStore.CreateSnapshot", {"name": "s"}),
     ("admin", "Admin.RestoreSnapshot VecStore.RestoreSnapshot Admin.DeleteSnapshot", {"name": "s"}),
+    ("admin", "Admin.PutAlias", {"name": "acme-2"}),
+    ("admin", "Admin.DeleteAlias", {"name": "acme"}),
     ("admin", "Admin.GetNamespace Admin.GetNamespaceStats", {}),
     ("admin", "VecStoreAdmin.GetNamespace VecStoreAdmin.GetNamespaceStats", {}),
     ("operator", "Admin.CreateNamespace Admin.ListNamespaces Admin.GetTotals Admin.ListKeys", {}),

@@ -154,11 +154,11 @@ impl Call {
     }
 
     /// Admits the call to its namespace, for the action of its method.
-    pub(super) fn admit(&self, in_message: &str) -> Result<Tenant> {
+    pub(super) async fn admit(&self, in_message: &str) -> Result<Tenant> {
         let Permission::InBody(action) = self.permission else {
             return Err(Error::internal("the method has no action"));
         };
-        self.caller.admit(self.namespace(in_message)?, action)
+        self.caller.enter(self.namespace(in_message)?, action).await
     }
 
     pub(super) fn elapsed_ms(&self) -> u64 {

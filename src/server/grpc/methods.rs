@@ -84,6 +84,10 @@ static METHODS: LazyLock<BTreeMap<&'static str, Method>> = LazyLock::new(|| {
             ListKeys,              Operator,         Repeatable, admin::list_keys;
             RotateKey,             Operator,         Change,     admin::rotate_key;
             RevokeKey,             Operator,         Change,     admin::revoke_key;
+            PutAlias,              InBody(Manage),   Change,     admin::put_alias;
+            GetAlias,              Key,              Repeatable, admin::alias;
+            ListAliases,           Key,              Repeatable, admin::list_aliases;
+            DeleteAlias,           InBody(Manage),   Change,     admin::delete_alias;
             Flush,                 InBody(Write),    Repeatable, admin::flush;
             Compact,               InBody(Write),    Repeatable, admin::compact;
             Branch,                InBody(Write),    Change,     admin::branch;

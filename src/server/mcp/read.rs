@@ -15,6 +15,10 @@ use crate::types::{AttributeType, IdKind, NamespaceName, NamespaceSchema};
 
 const DOCUMENTS_MAX: usize = 50;
 const GROUPS_MAX: usize = 200;
+/// The score that a new document gains: a quarter of a perfect match by meaning, or about that of a matching word.
+const RECENCY_WEIGHT_BY_MEANING: f64 = 0.25;
+const RECENCY_WEIGHT_BY_WORDS: f64 = 3.0;
+const DEFAULT_HALF_LIFE: &str = "30d";
 const NAMES_PER_PAGE: &str = "200";
 /// The length of texts in a list of results, and in documents that were asked for by id.
 const PREVIEW_CHARS: usize = 600;
@@ -63,7 +67,10 @@ pub(super) async fn describe_namespace(
     caller: Caller,
     arguments: DescribeNamespace,
 ) -> Result<Json> {
-    let description = admit(&caller, &arguments.namespace)?.describe().await?;
+    let description = admit(&caller, &arguments.namespace)
+        .await?
+        .describe()
+        .await?;
     let attributes = description
         .schema
         .attributes
@@ -89,6 +96,22 @@ pub(super) struct Search {
     semantic: Option<f64>,
     /// An SQL condition, such as: year >= 1900 AND artist IN ('Blake', 'Turner') AND tags CONTAINS 'sea'
     filter: Option<String>,
+    /// Instead of a query: finds the documents that are nearest in meaning to those with these ids.
+    #[serde(default)]
+    similar_to: Vec<Id>,
+    /// More namespaces to search together with `namespace`. Each document then names its own in `$namespace`.
+    #[serde(default)]
+    other_namespaces: Vec<String>,
+    /// Returns only the best document for each value of this attribute, such as the best chunk of each file.
+    one_per: Option<String>,
+    /// Prefers documents that differ from each other, if texts are embedded: 0 to 1, such as 0.3.
+    diversity: Option<f64>,
+    /// Prefers recent documents by this datetime attribute.
+    recent_by: Option<String>,
+    /// The age at which `recent_by` has half its effect. Defaults to 30d.
+    half_life: Option<String>,
+    /// Leaves out documents that are only found by meaning and are further away than this, 0 to 2.
+    max_distance: Option<f64>,
     /// Attributes whose most frequent values are counted among all matches.
     #[serde(default)]
     facets: Vec<String>,
@@ -106,11 +129,16 @@ pub(super) struct Search {
 }
 
 pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
-    let tenant = admit(&caller, &arguments.namespace)?;
+    let tenant = admit(&caller, &arguments.namespace).await?;
     let limit = check_count("`limit`", arguments.limit.unwrap_or(10), DOCUMENTS_MAX)?;
-    let sort_by = arguments
-        .sort_by
-        .or_else(|| arguments.query.is_none().then(|| "id".to_owned()));
+    let has_examples = !arguments.similar_to.is_empty();
+    if has_examples && (arguments.query.is_some() || arguments.sort_by.is_some()) {
+        return Err(Error::invalid(
+            "`similar_to`: not expected with `query` or `sort_by`",
+        ));
+    }
+    let sort_by = (arguments.sort_by)
+        .or_else(|| (arguments.query.is_none() && !has_examples).then(|| "id".to_owned()));
     let schema = tenant.describe().await?.schema;
     let semantic = arguments.semantic.map_or(Json::Bool(true), Json::from);
     let may_use_meaning = arguments.query.is_some() && sort_by.is_none() && schema.has_embeddings();
@@ -127,11 +155,38 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
         "rank_by": sort_by.map(|attribute| json!([attribute, if arguments.descending { "desc" } else { "asc" }])),
         "limit": limit,
         "offset": arguments.offset,
+        "diversity": arguments.diversity,
+        "max_distance": arguments.max_distance,
     });
-    select_attributes(&mut body, &schema, arguments.attributes)?;
+    if has_examples {
+        body["rank_by"] = nearest_to_rows(&schema, &arguments.similar_to)?;
+    }
+    if !arguments.other_namespaces.is_empty() {
+        body["namespaces"] = arguments.other_namespaces.into();
+    }
+    if let Some(attribute) = &arguments.recent_by {
+        let now = caller.service().clock().now().to_rfc3339();
+        let midpoint = arguments.half_life.as_deref().unwrap_or(DEFAULT_HALF_LIFE);
+        let recency =
+            json!(["Decay", ["Dist", ["Attribute", attribute], now], {"midpoint": midpoint}]);
+        let weight = if uses_meaning || has_examples {
+            RECENCY_WEIGHT_BY_MEANING
+        } else {
+            RECENCY_WEIGHT_BY_WORDS
+        };
+        body["rescore_by"] = json!(["Sum", [["Relevance"], ["Product", weight, recency]]]);
+    }
+    let mut attributes = arguments.attributes;
+    if let Some(attribute) = arguments.one_per {
+        body["limit"] = json!({"total": limit, "per": {"attributes": [attribute], "limit": 1}});
+        attributes.extend(
+            (!attributes.is_empty() && !attributes.contains(&attribute)).then_some(attribute),
+        );
+    }
+    select_attributes(&mut body, &schema, attributes)?;
     let mut response = query(&tenant, &body).await?;
     let mut result = json!({"documents": take_documents(&mut response)});
-    if uses_meaning {
+    if uses_meaning || has_examples {
         result["note"] = RANKED_BY_MEANING.into();
     } else {
         result["total"] = response["total"].take();
@@ -141,6 +196,16 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
     }
     add_remarks(&mut result, &response);
     fit(&result, "documents", PREVIEW_CHARS)
+}
+
+fn nearest_to_rows(schema: &NamespaceSchema, ids: &[Id]) -> Result<Json> {
+    let attribute = schema.default_vector().ok_or_else(|| {
+        Error::invalid(
+            "`similar_to`: the namespace has no vectors: search with words of the documents",
+        )
+    })?;
+    let ids: Json = ids.iter().map(|id| id.to_json(schema.id_kind)).collect();
+    Ok(json!([attribute, "ANN", ["Rows", ids]]))
 }
 
 fn has_searchable(schema: &NamespaceSchema) -> bool {
@@ -185,7 +250,7 @@ pub(super) struct GetDocuments {
 }
 
 pub(super) async fn get_documents(caller: Caller, arguments: GetDocuments) -> Result<Json> {
-    let tenant = admit(&caller, &arguments.namespace)?;
+    let tenant = admit(&caller, &arguments.namespace).await?;
     let limit = check_count("the number of `ids`", arguments.ids.len(), DOCUMENTS_MAX)?;
     let schema = tenant.describe().await?.schema;
     let mut ids: Vec<Json> = arguments
@@ -244,7 +309,7 @@ pub(super) struct Aggregate {
 }
 
 pub(super) async fn aggregate(caller: Caller, arguments: Aggregate) -> Result<Json> {
-    let tenant = admit(&caller, &arguments.namespace)?;
+    let tenant = admit(&caller, &arguments.namespace).await?;
     let function = match arguments.function {
         Function::Count => "Count",
         Function::Sum => "Sum",
@@ -284,8 +349,10 @@ pub(super) async fn aggregate(caller: Caller, arguments: Aggregate) -> Result<Js
     fit(&result, "groups", PREVIEW_CHARS)
 }
 
-fn admit(caller: &Caller, namespace: &str) -> Result<Tenant> {
-    caller.admit(NamespaceName::parse(namespace)?, Action::Read)
+async fn admit(caller: &Caller, namespace: &str) -> Result<Tenant> {
+    caller
+        .enter(NamespaceName::parse(namespace)?, Action::Read)
+        .await
 }
 
 fn check_count(subject: &str, count: usize, max: usize) -> Result<usize> {

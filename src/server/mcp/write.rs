@@ -37,7 +37,9 @@ pub(super) struct WriteDocuments {
 }
 
 pub(super) async fn write_documents(caller: Caller, arguments: WriteDocuments) -> Result<Json> {
-    let tenant = caller.admit(NamespaceName::parse(&arguments.namespace)?, Action::Write)?;
+    let tenant = caller
+        .enter(NamespaceName::parse(&arguments.namespace)?, Action::Write)
+        .await?;
     if arguments.upserts.is_empty()
         && arguments.patches.is_empty()
         && arguments.deletes.is_empty()
@@ -92,7 +94,9 @@ pub(super) struct Branch {
 }
 
 pub(super) async fn branch(caller: Caller, arguments: Branch) -> Result<Json> {
-    let tenant = caller.admit(NamespaceName::parse(&arguments.name)?, Action::Write)?;
+    let tenant = caller
+        .enter(NamespaceName::parse(&arguments.name)?, Action::Write)
+        .await?;
     let report = tenant
         .branch_from(&NamespaceName::parse(&arguments.namespace)?)
         .await?;
@@ -112,7 +116,9 @@ pub(super) struct Undo {
 }
 
 pub(super) async fn undo(caller: Caller, arguments: Undo) -> Result<Json> {
-    let tenant = caller.admit(NamespaceName::parse(&arguments.namespace)?, Action::Manage)?;
+    let tenant = caller
+        .enter(NamespaceName::parse(&arguments.namespace)?, Action::Manage)
+        .await?;
     let (namespace, key, seq) = (tenant.name().as_str(), caller.name(), arguments.seq.get());
     // Writes of other keys may share the commit.
     let body = json!({"key": caller.author(), "since": {"seq": seq - 1}, "until": {"seq": seq}, "dry_run": arguments.dry_run});

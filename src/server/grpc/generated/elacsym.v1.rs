@@ -341,6 +341,10 @@ pub struct QueryRequest {
     pub allow_degraded: bool,
     #[prost(bool, tag = "12")]
     pub explain: bool,
+    #[prost(string, repeated, tag = "13")]
+    pub namespaces: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "14")]
+    pub rerank: ::core::option::Option<Rerank>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Query {
@@ -370,6 +374,41 @@ pub struct Query {
     pub group_by: ::prost::alloc::vec::Vec<GroupKey>,
     #[prost(message, optional, tag = "13")]
     pub limit_per: ::core::option::Option<LimitPer>,
+    #[prost(message, optional, tag = "14")]
+    pub ranking: ::core::option::Option<RankingStage>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RankingStage {
+    #[prost(double, optional, tag = "1")]
+    pub max_distance: ::core::option::Option<f64>,
+    #[prost(uint32, optional, tag = "2")]
+    pub candidates: ::core::option::Option<u32>,
+    #[prost(message, optional, tag = "3")]
+    pub rescore_by: ::core::option::Option<Score>,
+    #[prost(double, optional, tag = "4")]
+    pub min_score: ::core::option::Option<f64>,
+    #[prost(message, optional, tag = "5")]
+    pub diversity: ::core::option::Option<Diversity>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Diversity {
+    #[prost(double, tag = "1")]
+    pub weight: f64,
+    #[prost(string, optional, tag = "2")]
+    pub attribute: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rerank {
+    #[prost(string, tag = "1")]
+    pub model: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub attribute: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub query: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "4")]
+    pub limit: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "5")]
+    pub offset: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RankBy {
@@ -396,6 +435,17 @@ pub struct QueryVector {
     pub attribute: ::prost::alloc::string::String,
     #[prost(float, repeated, tag = "2")]
     pub vector: ::prost::alloc::vec::Vec<f32>,
+    #[prost(message, optional, tag = "3")]
+    pub embed: ::core::option::Option<Embed>,
+    #[prost(message, repeated, tag = "4")]
+    pub rows: ::prost::alloc::vec::Vec<Id>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Embed {
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub model: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Sort {
@@ -411,7 +461,7 @@ pub struct SortKey {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Score {
-    #[prost(oneof = "score::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "score::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
     pub kind: ::core::option::Option<score::Kind>,
 }
 /// Nested message and enum types in `Score`.
@@ -440,7 +490,16 @@ pub mod score {
         Dist(super::AttributeDistance),
         #[prost(double, tag = "11")]
         Constant(f64),
+        #[prost(message, tag = "12")]
+        Ann(super::QueryVector),
+        #[prost(message, tag = "13")]
+        Knn(super::QueryVector),
+        #[prost(message, tag = "14")]
+        Relevance(super::Relevance),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Relevance {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TextScore {
@@ -489,7 +548,7 @@ pub struct AttributeDistance {
     pub origin: ::core::option::Option<Value>,
 }
 #[derive(serde::Serialize)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Search {
     #[prost(string, tag = "1")]
     pub query: ::prost::alloc::string::String,
@@ -503,6 +562,8 @@ pub struct Search {
     pub typos: ::core::option::Option<bool>,
     #[prost(bool, optional, tag = "6")]
     pub syntax: ::core::option::Option<bool>,
+    #[prost(double, optional, tag = "7")]
+    pub semantic: ::core::option::Option<f64>,
 }
 #[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -578,6 +639,10 @@ pub struct Fusion {
     pub weights: ::prost::alloc::vec::Vec<f64>,
     #[prost(double, optional, tag = "5")]
     pub alpha: ::core::option::Option<f64>,
+    #[prost(message, optional, tag = "6")]
+    pub limit_per: ::core::option::Option<LimitPer>,
+    #[prost(message, optional, tag = "7")]
+    pub ranking: ::core::option::Option<RankingStage>,
 }
 #[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -633,6 +698,8 @@ pub struct Row {
     pub change: i32,
     #[prost(message, repeated, tag = "6")]
     pub explanations: ::prost::alloc::vec::Vec<Object>,
+    #[prost(string, tag = "7")]
+    pub namespace: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FacetValues {
@@ -694,6 +761,8 @@ pub struct Performance {
     pub segments_pruned: u64,
     #[prost(bool, tag = "12")]
     pub result_cached: bool,
+    #[prost(bool, tag = "13")]
+    pub embedding_incomplete: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Degraded {
@@ -1148,6 +1217,40 @@ pub struct UpdateStatusRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteResponse {
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AliasRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutAliasRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "3")]
+    pub if_namespace: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Alias {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "3")]
+    pub previous_namespace: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AliasPage {
+    #[prost(message, repeated, tag = "1")]
+    pub aliases: ::prost::alloc::vec::Vec<Alias>,
+    #[prost(string, optional, tag = "2")]
+    pub next_cursor: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(serde::Deserialize)]
 #[serde(default)]

@@ -1,4 +1,4 @@
-//! `AdminService`: tenants, keys, maintenance and snapshots.
+//! `AdminService`: tenants, keys, aliases, maintenance and snapshots.
 
 use elacsym_api::wire::admin::keys::{KeyView, parse_key};
 use elacsym_api::wire::admin::page::Page;
@@ -15,6 +15,7 @@ use crate::error::Result;
 use crate::grpc::call::{Call, Reply};
 use crate::grpc::json::{check_finite, optional, to_json, to_message};
 use crate::grpc::proto::v1 as proto;
+use crate::tenancy::AliasChange;
 use crate::types::NamespaceName;
 
 fn quotas_json(quotas: proto::Quotas) -> Result<Json> {
@@ -47,7 +48,7 @@ async fn owner(call: &mut Call) -> Result<Owner> {
 
 async fn admit(call: &mut Call) -> Result<Tenant> {
     let request: proto::NamespaceRequest = call.message().await?;
-    call.admit(&request.namespace)
+    call.admit(&request.namespace).await
 }
 
 pub(in crate::grpc) async fn create_tenant(mut call: Call) -> Result<Reply> {
@@ -162,6 +163,42 @@ pub(in crate::grpc) async fn revoke_key(mut call: Call) -> Result<Reply> {
     call.reply(proto::DeleteResponse {})
 }
 
+pub(in crate::grpc) async fn put_alias(mut call: Call) -> Result<Reply> {
+    let request: proto::PutAliasRequest = call.message().await?;
+    let change = AliasChange {
+        name: NamespaceName::parse(&request.name).map_err(|error| error.within("`name`"))?,
+        namespace: call.namespace(&request.namespace)?,
+        if_namespace: request
+            .if_namespace
+            .as_deref()
+            .map(NamespaceName::parse)
+            .transpose()?,
+    };
+    call.reply::<proto::Alias>(to_message(call.caller.put_alias(change).await?)?)
+}
+
+pub(in crate::grpc) async fn alias(mut call: Call) -> Result<Reply> {
+    let request: proto::AliasRequest = call.message().await?;
+    let alias = call
+        .caller
+        .alias(&NamespaceName::parse(&request.name)?)
+        .await?;
+    call.reply::<proto::Alias>(to_message(alias)?)
+}
+
+pub(in crate::grpc) async fn list_aliases(mut call: Call) -> Result<Reply> {
+    let page = call.convert(parse_page).await?;
+    call.reply::<proto::AliasPage>(to_message(call.caller.aliases(page).await?)?)
+}
+
+pub(in crate::grpc) async fn delete_alias(mut call: Call) -> Result<Reply> {
+    let request: proto::AliasRequest = call.message().await?;
+    call.caller
+        .delete_alias(&NamespaceName::parse(&request.name)?)
+        .await?;
+    call.reply(proto::DeleteResponse {})
+}
+
 pub(in crate::grpc) async fn flush(mut call: Call) -> Result<Reply> {
     let (FlushOutcome::Done(seq) | FlushOutcome::Nothing(seq)) =
         admit(&mut call).await?.flush().await?;
@@ -179,14 +216,19 @@ pub(in crate::grpc) async fn compact(mut call: Call) -> Result<Reply> {
 pub(in crate::grpc) async fn branch(mut call: Call) -> Result<Reply> {
     let request: proto::BranchRequest = call.message().await?;
     let source = NamespaceName::parse(&request.source).map_err(|error| error.within("`source`"))?;
-    let report = call.admit(&request.namespace)?.branch_from(&source).await?;
+    let report = call
+        .admit(&request.namespace)
+        .await?
+        .branch_from(&source)
+        .await?;
     call.reply(proto::CommitResponse { seq: report.seq.0 })
 }
 
 pub(in crate::grpc) async fn create_snapshot(mut call: Call) -> Result<Reply> {
     let request: proto::SnapshotRequest = call.message().await?;
     let snapshot = call
-        .admit(&request.namespace)?
+        .admit(&request.namespace)
+        .await?
         .create_snapshot(&request.name)
         .await?;
     call.reply::<proto::Snapshot>(to_message(CheckpointView::from((request.name, snapshot)))?)
@@ -205,7 +247,8 @@ pub(in crate::grpc) async fn restore_snapshot(mut call: Call) -> Result<Reply> {
         .map(NamespaceName::parse)
         .transpose()?;
     let report = call
-        .admit(&request.namespace)?
+        .admit(&request.namespace)
+        .await?
         .restore_snapshot(&request.name, target.as_ref())
         .await?;
     call.reply(proto::CommitResponse { seq: report.seq.0 })
@@ -213,7 +256,8 @@ pub(in crate::grpc) async fn restore_snapshot(mut call: Call) -> Result<Reply> {
 
 pub(in crate::grpc) async fn delete_snapshot(mut call: Call) -> Result<Reply> {
     let request: proto::SnapshotRequest = call.message().await?;
-    call.admit(&request.namespace)?
+    call.admit(&request.namespace)
+        .await?
         .delete_snapshot(&request.name)
         .await?;
     call.reply(proto::DeleteResponse {})

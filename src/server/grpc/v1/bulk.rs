@@ -102,7 +102,7 @@ pub(in crate::grpc) async fn load(mut call: Call) -> Result<Reply> {
     let mut first_piece = first_piece.ok_or_else(|| {
         Error::invalid("the stream is empty: expected a message with a `namespace`")
     })?;
-    let tenant = call.admit(&first_piece.namespace)?;
+    let tenant = call.admit(&first_piece.namespace).await?;
     let mut options = first_piece.options.take().unwrap_or_default();
     let (name, is_file) = (tenant.name().clone(), options.format.is_some());
     let idempotency_key = idempotency_text(&call.headers)?;

@@ -7,14 +7,15 @@ use elacsym_api::wire::vecstore::VECTOR;
 use serde_json::{Map, Value as Json, json};
 
 use super::filter::{filter_json, keyword, nested_filter_json};
-use super::value::value_json;
+use super::value::{raw_id, value_json};
 use crate::error::{Error, Result};
 use crate::grpc::json::{
-    enum_value, fields, finite, optional, required, to_json, unless_default, vector_json,
+    check_finite, enum_value, fields, finite, optional, required, to_json, unless_default,
+    vector_json,
 };
 use crate::grpc::proto::v1::{
-    Aggregate, Computation, Curve, Function, Fusion, GroupKey, Query, QueryRequest, QueryVector,
-    RankBy, Score, ScoreList, TextScore, computation, rank_by, score,
+    Aggregate, Computation, Curve, Diversity, Function, Fusion, GroupKey, Query, QueryRequest,
+    QueryVector, RankBy, RankingStage, Score, ScoreList, TextScore, computation, rank_by, score,
 };
 
 /// Checks a request, and returns it with its namespace. With `follows`, it must be a change feed.
@@ -48,7 +49,23 @@ pub(super) fn parse_query(request: QueryRequest, follows: bool) -> Result<(Strin
         ("allow_degraded", unless_default(request.allow_degraded)),
         ("explain", unless_default(request.explain)),
         ("follow", unless_default(follows)),
+        ("namespaces", unless_default(request.namespaces)),
     ]));
+    if let Some(rerank) = request.rerank {
+        if request.fusion.is_some() {
+            return Err(Error::invalid("expected `fusion` or `rerank`, found both"));
+        }
+        if !body.contains_key("queries") && rerank.limit.or(rerank.offset).is_some() {
+            return Err(Error::invalid(
+                "`rerank`: `limit` and `offset` need `queries`: set those of `query`",
+            ));
+        }
+        body.extend(fields([
+            ("rerank_by", json!({"model": rerank.model, "attribute": rerank.attribute, "query": rerank.query})),
+            ("limit", rerank.limit.into()),
+            ("offset", rerank.offset.into()),
+        ]));
+    }
     if let Some(fusion) = request.fusion {
         body.extend(fusion_fields(fusion)?);
     }
@@ -78,7 +95,8 @@ fn query_fields(query: Query) -> Result<Map<String, Json>> {
         .into_iter()
         .map(to_json)
         .collect::<Result<Vec<Json>>>()?;
-    Ok(fields([
+    check_finite([query.search.as_ref().and_then(|search| search.semantic)])?;
+    let mut body = fields([
         ("rank_by", optional(query.rank_by, ranking_json)?),
         ("limit", limit),
         ("offset", unless_default(query.offset)),
@@ -108,6 +126,21 @@ fn query_fields(query: Query) -> Result<Map<String, Json>> {
                     .collect::<Vec<Json>>(),
             ),
         ),
+    ]);
+    body.extend(stage_fields(query.ranking.unwrap_or_default())?);
+    Ok(body)
+}
+
+fn stage_fields(stage: RankingStage) -> Result<Map<String, Json>> {
+    let diversity = |diversity: Diversity| {
+        Ok(json!({"weight": finite(diversity.weight)?, "attribute": diversity.attribute}))
+    };
+    Ok(fields([
+        ("max_distance", optional(stage.max_distance, finite)?),
+        ("candidates", stage.candidates.into()),
+        ("rescore_by", optional(stage.rescore_by, score_json)?),
+        ("min_score", optional(stage.min_score, finite)?),
+        ("diversity", optional(stage.diversity, diversity)?),
     ]))
 }
 
@@ -140,17 +173,19 @@ fn fusion_fields(fusion: Fusion) -> Result<Map<String, Json>> {
             ));
         }
     };
-    Ok(fields([
-        method,
-        ("limit", fusion.limit.into()),
-        ("offset", fusion.offset.into()),
-    ]))
+    let limit = match fusion.limit_per {
+        Some(per) => json!({"total": required(fusion.limit, "fusion.limit")?, "per": per}),
+        None => fusion.limit.into(),
+    };
+    let mut body = fields([method, ("limit", limit), ("offset", fusion.offset.into())]);
+    body.extend(stage_fields(fusion.ranking.unwrap_or_default())?);
+    Ok(body)
 }
 
 fn ranking_json(rank_by: RankBy) -> Result<Json> {
     Ok(match required(rank_by.kind, "RankBy.kind")? {
-        rank_by::Kind::Ann(vector) => vector_expression(vector, "ANN"),
-        rank_by::Kind::Knn(vector) => vector_expression(vector, "kNN"),
+        rank_by::Kind::Ann(vector) => vector_expression(vector, "ANN")?,
+        rank_by::Kind::Knn(vector) => vector_expression(vector, "kNN")?,
         rank_by::Kind::Score(score) => score_json(score)?,
         rank_by::Kind::Sort(sort) => {
             let keys = sort.keys.into_iter();
@@ -160,17 +195,28 @@ fn ranking_json(rank_by: RankBy) -> Result<Json> {
     })
 }
 
-fn vector_expression(query: QueryVector, operator: &str) -> Json {
+fn vector_expression(query: QueryVector, operator: &str) -> Result<Json> {
     let attribute = if query.attribute.is_empty() {
         VECTOR.to_owned()
     } else {
         query.attribute
     };
-    Json::Array(vec![
-        attribute.into(),
-        operator.into(),
-        vector_json(&query.vector),
-    ])
+    let input = match (query.vector.as_slice(), query.embed, query.rows) {
+        (vector, None, rows) if rows.is_empty() => vector_json(vector),
+        ([], Some(embed), rows) if rows.is_empty() => {
+            json!(["Embed", embed.text, {"model": embed.model}])
+        }
+        ([], None, rows) => {
+            let ids = rows.into_iter().map(|id| Ok(raw_id(Some(id))?.to_json()));
+            json!(["Rows", ids.collect::<Result<Vec<Json>>>()?])
+        }
+        _ => {
+            return Err(Error::invalid(
+                "expected one of `vector`, `embed` and `rows`, found several",
+            ));
+        }
+    };
+    Ok(Json::Array(vec![attribute.into(), operator.into(), input]))
 }
 
 fn score_json(score: Score) -> Result<Json> {
@@ -183,6 +229,9 @@ fn score_json(score: Score) -> Result<Json> {
     Ok(Json::Array(match required(score.kind, "Score.kind")? {
         score::Kind::Filter(filter) => return nested_filter_json(filter),
         score::Kind::Constant(number) => return finite(number),
+        score::Kind::Ann(vector) => return vector_expression(vector, "ANN"),
+        score::Kind::Knn(vector) => return vector_expression(vector, "kNN"),
+        score::Kind::Relevance(_) => vec!["Relevance".into()],
         score::Kind::Bm25(text) => text_items(text)?,
         score::Kind::SparseKnn(sparse) => {
             let weights = by_name(sparse.weights, |weight| finite(weight.into()))?;
@@ -238,7 +287,7 @@ fn curve_items(function: &str, curve: Curve) -> Result<Vec<Json>> {
 
 fn computation_json(computation: Computation) -> Result<Json> {
     match required(computation.kind, "Computation.kind")? {
-        computation::Kind::VectorDist(vector) => Ok(vector_expression(vector, "VectorDist")),
+        computation::Kind::VectorDist(vector) => vector_expression(vector, "VectorDist"),
         computation::Kind::Score(score) => score_json(score),
         computation::Kind::Highlight(highlight) => {
             let options = fields([

@@ -59,6 +59,10 @@ pub(super) fn response_message(
             segments_searched: coverage.segments_searched,
             segments_pruned: coverage.segments_pruned,
             result_cached: coverage.is_cached,
+            embedding_incomplete: coverage
+                .embedding
+                .as_ref()
+                .is_some_and(|usage| usage.is_incomplete),
         }),
         degraded: response
             .degraded
@@ -152,6 +156,7 @@ fn result_message(result: &SubqueryResult, format: RowFormat<'_>) -> Result<prot
 pub(super) fn row_message(row: &Row, format: RowFormat<'_>) -> Result<proto::Row> {
     let number = |(Dist::Distance(number) | Dist::Score(number)): Dist| number;
     let mut attributes = attribute_messages(ObjectView::new(&row.attributes, format))?;
+    attributes.remove(Row::NAMESPACE_FIELD);
     let mut change = proto::Change::Unspecified;
     for (name, computed_value) in &row.computed {
         let value = match computed_value {
@@ -180,6 +185,7 @@ pub(super) fn row_message(row: &Row, format: RowFormat<'_>) -> Result<proto::Row
         vector: take_vector(&mut attributes),
         attributes,
         change: change.into(),
+        namespace: row.namespace().map(ToString::to_string).unwrap_or_default(),
         explanations: explanations.collect::<Result<_>>()?,
     })
 }

@@ -28,7 +28,7 @@ pub(in crate::grpc) async fn write(mut call: Call) -> Result<Reply> {
         batch,
         key,
     } = call.write(parse_write).await?;
-    let outcome = call.admit(&namespace)?.write(batch, key).await?;
+    let outcome = call.admit(&namespace).await?.write(batch, key).await?;
     call.reply(proto::WriteResponse {
         seq: outcome.seq.0,
         rows_upserted: outcome.rows_upserted.unwrap_or(0),
@@ -48,7 +48,7 @@ pub(in crate::grpc) async fn batch(mut call: Call) -> Result<Reply> {
         key,
     } = call.write(parse_batch).await?;
     let labels = labels(&batch);
-    let outcome = call.admit(&namespace)?.write(batch, key).await?;
+    let outcome = call.admit(&namespace).await?.write(batch, key).await?;
     call.reply::<proto::BatchResponse>(to_message(BatchReply::new(
         &labels,
         outcome,
@@ -60,7 +60,7 @@ async fn admit_query(call: &mut Call, follows: bool) -> Result<(Tenant, QueryBod
     let (namespace, body) = call
         .convert(move |request| parse_query(request, follows))
         .await?;
-    Ok((call.admit(&namespace)?, body))
+    Ok((call.admit(&namespace).await?, body))
 }
 
 async fn run_query(call: &mut Call) -> Result<proto::QueryResponse> {
@@ -111,7 +111,7 @@ pub(in crate::grpc) async fn estimate(mut call: Call) -> Result<Reply> {
     let convert =
         |request: proto::QueryRequest| Ok((request.namespace.clone(), parse_query(request, false)));
     let (namespace, query) = call.convert(convert).await?;
-    let tenant = call.admit(&namespace)?;
+    let tenant = call.admit(&namespace).await?;
     let estimate = async { tenant.estimate(&query?.1.request).await };
     call.reply::<proto::EstimateResponse>(to_message(EstimateReply::new(estimate.await)?)?)
 }
@@ -126,7 +126,8 @@ pub(in crate::grpc) async fn explain(mut call: Call) -> Result<Reply> {
 pub(in crate::grpc) async fn get_document(mut call: Call) -> Result<Reply> {
     let request: proto::DocumentIdRequest = call.message().await?;
     let (row, nesting) = call
-        .admit(&request.namespace)?
+        .admit(&request.namespace)
+        .await?
         .document(raw_id(request.id)?)
         .await?;
     let proto::Row {
@@ -165,7 +166,8 @@ pub(in crate::grpc) async fn delete_document(mut call: Call) -> Result<Reply> {
 async fn commit_operation(call: &Call, write: Write) -> Result<Reply> {
     let label = labels(&write.batch).pop();
     let mut outcome = call
-        .admit(&write.namespace)?
+        .admit(&write.namespace)
+        .await?
         .write(write.batch, write.key)
         .await?;
     match outcome.failures.pop().zip(label) {
@@ -194,7 +196,7 @@ pub(in crate::grpc) async fn list_namespaces(mut call: Call) -> Result<Reply> {
 
 pub(in crate::grpc) async fn describe_namespace(mut call: Call) -> Result<Reply> {
     let request: proto::NamespaceRequest = call.message().await?;
-    let description = call.admit(&request.namespace)?.describe().await?;
+    let description = call.admit(&request.namespace).await?.describe().await?;
     call.reply(proto::NamespaceDescription {
         distance_metric: description
             .schema

@@ -20,10 +20,10 @@ use crate::types::document::{Document, RawValue};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
 use crate::types::write::WriteBatch;
 
-fn admit(call: &Call, namespace: &str) -> Result<Tenant> {
+async fn admit(call: &Call, namespace: &str) -> Result<Tenant> {
     match (namespace, call.namespace_in_metadata()) {
-        ("", None) => call.admit(DEFAULT_NAMESPACE),
-        _ => call.admit(namespace),
+        ("", None) => call.admit(DEFAULT_NAMESPACE).await,
+        _ => call.admit(namespace).await,
     }
 }
 
@@ -75,7 +75,10 @@ pub(in crate::grpc) async fn upsert(mut call: Call) -> Result<Reply> {
         batch,
         key,
     } = call.write(parse).await?;
-    let mut outcome = admit(&call, &namespace)?.write_records(batch, key).await?;
+    let mut outcome = admit(&call, &namespace)
+        .await?
+        .write_records(batch, key)
+        .await?;
     match outcome.failures.pop() {
         Some((_, failure)) => Err(failure.into_error(OperationKind::Upsert, "")),
         None => call.reply(proto::UpsertResponse { success: true }),
@@ -89,8 +92,13 @@ pub(in crate::grpc) async fn batch_upsert(mut call: Call) -> Result<Reply> {
         key,
     } = call.write(parse_records).await?;
     let labels = labels(&batch);
-    let outcome =
-        existing(admit(&call, &namespace)?.write_records(batch, key).await)?.unwrap_or_default();
+    let outcome = existing(
+        admit(&call, &namespace)
+            .await?
+            .write_records(batch, key)
+            .await,
+    )?
+    .unwrap_or_default();
     call.reply(proto::BatchUpsertResponse {
         inserted: int32(outcome.rows_upserted.unwrap_or(0)),
         errors: failure_messages(&labels, outcome),
@@ -126,7 +134,7 @@ async fn apply(mut call: Call, kind: OperationKind) -> Result<Reply> {
         batch,
         key,
     } = call.write(parse).await?;
-    let outcome = existing(admit(&call, &namespace)?.write(batch, key).await)?;
+    let outcome = existing(admit(&call, &namespace).await?.write(batch, key).await)?;
     let found = match outcome.map(|mut outcome| outcome.failures.pop()) {
         Some(None) => true,
         None | Some(Some((_, OperationFailure::NotFound))) => false,
@@ -178,7 +186,10 @@ async fn search(
     call: &Call,
     (namespace, mut request): (String, QueryRequest),
 ) -> Result<proto::QueryResponse> {
-    let response = admit(call, &namespace)?.query_records(&mut request).await?;
+    let response = admit(call, &namespace)
+        .await?
+        .query_records(&mut request)
+        .await?;
     let elapsed_ms = call.elapsed_ms();
     let results = VecStoreResults::new(&response, elapsed_ms)
         .results
@@ -217,7 +228,7 @@ pub(in crate::grpc) async fn hybrid_query(mut call: Call) -> Result<Reply> {
 
 pub(in crate::grpc) async fn compact(mut call: Call) -> Result<Reply> {
     let request: proto::CompactRequest = call.message().await?;
-    let report = admit(&call, request.namespace())?.compact().await?;
+    let report = admit(&call, request.namespace()).await?.compact().await?;
     call.reply(proto::CompactResponse {
         removed_count: int32(report.removed_count),
         freed_bytes: int64(report.freed_bytes),
@@ -226,19 +237,25 @@ pub(in crate::grpc) async fn compact(mut call: Call) -> Result<Reply> {
 
 pub(in crate::grpc) async fn stats(mut call: Call) -> Result<Reply> {
     let request: proto::StatsRequest = call.message().await?;
-    let stats = admit(&call, request.namespace())?.record_stats().await?;
+    let stats = admit(&call, request.namespace())
+        .await?
+        .record_stats()
+        .await?;
     call.reply::<proto::StatsResponse>(to_message(stats)?)
 }
 
 pub(in crate::grpc) async fn create_snapshot(mut call: Call) -> Result<Reply> {
     let request: proto::SnapshotRequest = call.message().await?;
-    admit(&call, "")?.create_snapshot(&request.name).await?;
+    admit(&call, "")
+        .await?
+        .create_snapshot(&request.name)
+        .await?;
     call.reply(proto::SnapshotResponse { success: true })
 }
 
 pub(in crate::grpc) async fn list_snapshots(mut call: Call) -> Result<Reply> {
     call.message::<proto::ListSnapshotsRequest>().await?;
-    let snapshots = existing(admit(&call, "")?.snapshots().await)?
+    let snapshots = existing(admit(&call, "").await?.snapshots().await)?
         .into_iter()
         .flatten();
     let snapshots = snapshots.map(|(name, snapshot)| proto::SnapshotInfo {
@@ -252,7 +269,8 @@ pub(in crate::grpc) async fn list_snapshots(mut call: Call) -> Result<Reply> {
 
 pub(in crate::grpc) async fn restore_snapshot(mut call: Call) -> Result<Reply> {
     let request: proto::RestoreSnapshotRequest = call.message().await?;
-    let report = admit(&call, "")?
+    let report = admit(&call, "")
+        .await?
         .restore_snapshot(&request.name, None)
         .await?;
     call.reply(proto::RestoreSnapshotResponse {
