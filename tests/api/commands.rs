@@ -9,6 +9,7 @@ mod files;
 mod lines;
 mod locations;
 mod options;
+mod relevance;
 mod round_trips;
 mod sources;
 mod tables;
@@ -18,8 +19,8 @@ mod walks;
 
 fn run(dir: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
-    let (first, rest) =
-        arguments.split_at(1 + usize::from(["ns", "backup", "snapshot"].contains(&arguments[0])));
+    let (first, rest) = arguments
+        .split_at(1 + usize::from(["ns", "alias", "backup", "snapshot"].contains(&arguments[0])));
     let store = dir.join("store");
     command
         .args(first)

@@ -7,10 +7,12 @@
 mod output;
 
 mod admin;
+mod aliases;
 mod arguments;
 mod client;
 mod demo;
 mod doctor;
+mod evaluate;
 mod export;
 mod fsck;
 mod gc;
@@ -21,6 +23,7 @@ mod inspect;
 #[cfg(feature = "mcp")]
 mod mcp;
 mod namespaces;
+mod query;
 #[cfg(test)]
 mod reference;
 mod serve;
@@ -62,9 +65,13 @@ enum Command {
     /// Export a namespace to a file: NDJSON, CSV or Parquet
     Export(export::ExportArgs),
     /// Search a namespace and print one line of JSON per row
-    Query(namespaces::QueryArgs),
+    Query(query::QueryArgs),
+    /// Measure how well searches answer judged questions: nDCG, recall and MRR
+    Evaluate(evaluate::EvaluateArgs),
     /// List, describe, branch, delete and undelete namespaces
     Ns(namespaces::NsArgs),
+    /// Set, list and delete aliases: names that stand for a namespace
+    Alias(aliases::AliasArgs),
     /// Create, list, delete and restore snapshots
     Snapshot(history::SnapshotArgs),
     /// Create, list, verify and delete backups
@@ -196,7 +203,9 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
         Command::Mcp(_) => Err(missing_feature_error("MCP", "mcp")),
         Command::Import(args) => import::import(args),
         Command::Export(args) => export::export(args),
-        Command::Query(args) => namespaces::query(args),
+        Command::Query(args) => query::query(args),
+        Command::Evaluate(args) => evaluate::evaluate(args),
+        Command::Alias(args) => aliases::alias(args),
         Command::Ns(args) => namespaces::ns(args),
         Command::Snapshot(args) => history::snapshot(args),
         Command::Backup(args) => history::backup(args),

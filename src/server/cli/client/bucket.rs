@@ -1,6 +1,7 @@
 //! Makes calls on a service in this process, over a bucket.
 
 use elacsym_api::import::{ImportOptions, Upload};
+use elacsym_api::wire::admin::aliases::parse_alias;
 use elacsym_api::wire::admin::keys::{parse_key, parse_key_quotas, parse_rotation};
 use elacsym_api::wire::admin::page::Page;
 use elacsym_api::wire::admin::tenants::{parse_quotas, parse_status, parse_tenant, tiers};
@@ -87,6 +88,18 @@ impl BucketClient {
                 let request = parse_list(parameters.pairs())?;
                 to_json(list_view(&caller.list_namespaces(&request).await?))
             }
+            Call::ListAliases { cursor } => {
+                let page = Page::parse(&Parameters::from_iter([("cursor", cursor)]))?;
+                to_json(caller.aliases(page).await?)
+            }
+            Call::PutAlias { name, body } => {
+                let (name, payload) =
+                    (name.clone(), caller.payload(body.to_string().into()).await?);
+                let change =
+                    payload.parse(move |body, meter| parse_alias(name.as_str(), body, meter));
+                to_json(caller.put_alias(change.await?.0).await?)
+            }
+            Call::DeleteAlias { name } => to_status(caller.delete_alias(name).await),
             Call::Tiers => to_json(tiers()),
             Call::Tenant { name } => {
                 let owner = caller.owner(NamespaceName::parse(name)?)?;
@@ -97,7 +110,7 @@ impl BucketClient {
                 to_json(owner.usage().await?)
             }
             Call::Namespace(name, call) => {
-                let tenant = caller.admit(name.clone(), required_action(call))?;
+                let tenant = caller.enter(name.clone(), required_action(call)).await?;
                 run_as_tenant(&tenant, call).await
             }
             Call::Operator(call) => run_as_operator(&caller, call).await,
@@ -106,7 +119,9 @@ impl BucketClient {
 
     async fn run_import(&self, import: ImportCall<'_>) -> Result<Value> {
         let caller = self.caller().await?;
-        let tenant = caller.admit(import.namespace.clone(), Action::Write)?;
+        let tenant = caller
+            .enter(import.namespace.clone(), Action::Write)
+            .await?;
         let options = ImportOptions::parse(import.parameters)?;
         let upload = Upload {
             stream: import.stream,

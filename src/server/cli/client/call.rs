@@ -13,6 +13,16 @@ pub(in crate::cli) enum Call<'a> {
         prefix: &'a str,
         cursor: Option<&'a str>,
     },
+    ListAliases {
+        cursor: &'a str,
+    },
+    PutAlias {
+        name: &'a NamespaceName,
+        body: &'a Value,
+    },
+    DeleteAlias {
+        name: &'a NamespaceName,
+    },
     Tiers,
     Tenant {
         name: &'a str,
@@ -92,7 +102,9 @@ impl Call<'_> {
     /// Whether the call leaves the store as it is.
     pub(super) fn is_read_only(self) -> bool {
         match self {
+            Self::PutAlias { .. } | Self::DeleteAlias { .. } => false,
             Self::ListNamespaces { .. }
+            | Self::ListAliases { .. }
             | Self::Tiers
             | Self::Tenant { .. }
             | Self::TenantUsage { .. } => true,

@@ -12,6 +12,7 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::types::NamespaceName;
 
+const ALIASES_PATH: &str = "/v1/aliases";
 const KEYS_PATH: &str = "/v1/admin/keys";
 const TENANTS_PATH: &str = "/v1/admin/namespaces";
 /// Interval between polls of a running operation, milliseconds.
@@ -157,6 +158,13 @@ fn to_request(call: Call<'_>) -> Request<'_> {
                 percent_encode(prefix),
                 optional_parameter("&cursor=", cursor)
             )
+        }
+        Call::ListAliases { cursor } => format!("{ALIASES_PATH}?cursor={}", percent_encode(cursor)),
+        Call::PutAlias { name, body } => {
+            return (Method::PUT, format!("{ALIASES_PATH}/{name}"), Some(body));
+        }
+        Call::DeleteAlias { name } => {
+            return (Method::DELETE, format!("{ALIASES_PATH}/{name}"), None);
         }
         Call::Tiers => "/v1/admin/tiers".to_owned(),
         Call::Tenant { name } => format!("{TENANTS_PATH}/{}", percent_encode(name)),

@@ -1,0 +1,307 @@
+//! `elacsym evaluate`: asks judged questions with several settings, and compares the answers.
+
+mod formats;
+mod measures;
+mod records;
+mod report;
+mod settings;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use elacsym_api::files::text::Text;
+use flate2::bufread::MultiGzDecoder;
+use futures::stream::{self, StreamExt, TryStreamExt};
+use serde_json::{Value, json};
+
+use self::formats::{parse_judgments, parse_questions};
+use self::measures::{Grades, Measures};
+use self::records::id_text;
+use self::report::{Report, Run};
+use self::settings::Variant;
+use super::client::{Client, NamespaceCall, TargetArgs, with_client};
+use super::query::search_options;
+use crate::error::{Error, Result};
+use crate::types::NamespaceName;
+
+/// The size of a file of questions or judgments, decompressed.
+const FILE_BYTES_MAX: u64 = 256 << 20;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+const QUERY_CONCURRENCY: usize = 4;
+
+#[derive(Debug, Args)]
+pub(super) struct EvaluateArgs {
+    #[command(flatten)]
+    target: TargetArgs,
+    namespace: String,
+    /// The questions: BEIR's queries.jsonl or its folder, TREC's topics, or lines of an id, a tab and a text
+    questions: PathBuf,
+    /// The judgments: BEIR's or TREC's qrels [default: qrels/test.tsv in the folder of the questions]
+    judgments: Option<PathBuf>,
+    /// Compare the search box with this weight of meaning, 0 to 1; may be repeated
+    #[arg(long, value_name = "WEIGHT", value_delimiter = ',')]
+    semantic: Vec<f64>,
+    /// Compare these fields of a query, in which "$question" is the question; may be repeated
+    #[arg(long, value_name = "[NAME=]JSON")]
+    setting: Vec<String>,
+    /// Compare this namespace too, such as a branch; may be repeated
+    #[arg(long, value_name = "NAMESPACE")]
+    compare: Vec<String>,
+    /// The attribute that the judgments name, if rows are chunks of the judged documents [default: id]
+    #[arg(long, value_name = "ATTRIBUTE")]
+    document: Option<String>,
+    /// The number of results that nDCG and MRR count
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
+    cutoff: u16,
+    /// The number of results that recall counts
+    #[arg(long, default_value_t = 100)]
+    depth: u16,
+    /// The number of questions to print that lost most
+    #[arg(long, default_value_t = 5)]
+    worst: usize,
+    /// Print JSON, with the measures of every question
+    #[arg(long)]
+    json: bool,
+}
+
+/// A question that has a relevant document.
+struct Question {
+    id: String,
+    text: String,
+    grades: Grades,
+}
+
+/// Runs `evaluate`. Errors: `InvalidRequest` for the files and the settings; the server's error.
+pub(super) fn evaluate(args: &EvaluateArgs) -> Result<()> {
+    if args.depth < args.cutoff {
+        return Err(Error::invalid(format!(
+            "--depth: expected at least --cutoff, {}, found {}",
+            args.cutoff, args.depth
+        )));
+    }
+    let names = [&args.namespace].into_iter().chain(&args.compare);
+    let names: Vec<_> = names
+        .map(|name| NamespaceName::parse(name))
+        .collect::<Result<_>>()?;
+    let settings = parse_settings(args)?;
+    let questions = read_questions(args)?;
+    let runs = with_client(&args.target, async |client| {
+        let mut runs = Vec::new();
+        for name in &names {
+            for setting in &settings {
+                let label = match (names.len(), settings.len()) {
+                    (1, _) => setting.label.clone(),
+                    (_, 1) => name.to_string(),
+                    _ => format!("{name}: {}", setting.label),
+                };
+                let measures = measure(client, name, setting, &questions, args).await;
+                runs.push(Run {
+                    measures: measures.map_err(|error| error.within(&format!("`{label}`")))?,
+                    label,
+                });
+            }
+        }
+        Ok(runs)
+    })?;
+    let report = Report {
+        questions: &questions,
+        runs,
+        cutoff: args.cutoff.into(),
+        depth: args.depth.into(),
+    };
+    if args.json {
+        println!("{}", report.to_json());
+    } else {
+        println!(
+            "{} questions\n{}",
+            questions.len(),
+            report.to_lines(args.worst).join("\n")
+        );
+    }
+    Ok(())
+}
+
+/// The settings of the flags, or else the default.
+fn parse_settings(args: &EvaluateArgs) -> Result<Vec<Variant>> {
+    let mut settings: Vec<Variant> = args
+        .semantic
+        .iter()
+        .copied()
+        .map(Variant::semantic)
+        .collect();
+    for text in &args.setting {
+        settings.push(Variant::parse(text)?);
+    }
+    if settings.is_empty() {
+        settings.push(Variant::plain());
+    }
+    Ok(settings)
+}
+
+fn read_questions(args: &EvaluateArgs) -> Result<Vec<Question>> {
+    let questions_path = match args.questions.is_dir() {
+        true => args.questions.join("queries.jsonl"),
+        false => args.questions.clone(),
+    };
+    let judgments_path = (args.judgments.clone())
+        .unwrap_or_else(|| questions_path.with_file_name("qrels").join("test.tsv"));
+    let mut texts = parse_file(&questions_path, parse_questions)?;
+    let mut judgments = parse_file(&judgments_path, parse_judgments)?;
+    judgments.retain(|_, grades| grades.values().any(|grade| *grade > 0.0));
+    let (mut questions, mut unknown_ids) = (Vec::new(), Vec::new());
+    for (id, grades) in judgments {
+        match texts.remove(&id) {
+            Some(text) => questions.push(Question { id, text, grades }),
+            None => unknown_ids.push(id),
+        }
+    }
+    let paths = (judgments_path.display(), questions_path.display());
+    match unknown_ids.first() {
+        None if questions.is_empty() => Err(Error::invalid(format!(
+            "`{}` has no grade above 0",
+            paths.0
+        ))),
+        Some(id) if questions.is_empty() => Err(Error::invalid(format!(
+            "`{}` judges no question of `{}`: expected the same ids in both, found `{id:.64}` and `{:.64}`",
+            paths.0,
+            paths.1,
+            texts.keys().next().map_or("", String::as_str)
+        ))),
+        Some(id) => {
+            eprintln!(
+                "elacsym: {} judged questions are left out, since `{}` lacks them, such as `{id:.64}`",
+                unknown_ids.len(),
+                paths.1
+            );
+            Ok(questions)
+        }
+        None => Ok(questions),
+    }
+}
+
+/// Parses a file in any encoding, which may be compressed with gzip.
+fn parse_file<T>(path: &Path, parse: fn(&str) -> Result<T>) -> Result<T> {
+    let read = || {
+        let (mut file, mut bytes) = (BufReader::new(File::open(path)?), Vec::new());
+        match file.fill_buf()?.starts_with(&GZIP_MAGIC) {
+            true => MultiGzDecoder::new(file)
+                .take(FILE_BYTES_MAX + 1)
+                .read_to_end(&mut bytes)?,
+            false => file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?,
+        };
+        std::io::Result::Ok(bytes)
+    };
+    let decode = || {
+        let bytes =
+            read().map_err(|error| Error::invalid("cannot read the file").with_source(error))?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "expected at most {} MiB: evaluate a sample",
+                FILE_BYTES_MAX >> 20
+            )));
+        }
+        let mut utf8 = Vec::new();
+        Text::default().push(&bytes, true, &mut utf8)?;
+        parse(&String::from_utf8_lossy(&utf8))
+    };
+    decode().map_err(|error| error.within(&format!("`{}`", path.display())))
+}
+
+async fn measure(
+    client: &Client,
+    name: &NamespaceName,
+    setting: &Variant,
+    questions: &[Question],
+    args: &EvaluateArgs,
+) -> Result<Vec<Measures>> {
+    let attribute = args.document.as_deref().unwrap_or("id");
+    let mut base_query = json!({"limit": args.depth});
+    if attribute != "id" {
+        base_query["limit"] =
+            json!({"total": args.depth, "per": {"attributes": [attribute], "limit": 1}});
+        base_query["include_attributes"] = json!([attribute]);
+    }
+    if setting.uses_search_box() {
+        let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
+        base_query["search"] = search_options(name, &schema)?;
+    }
+    let base_query = &base_query;
+    let answers = stream::iter(questions).map(|question| async move {
+        let mut query = setting.apply(base_query.clone(), &question.text);
+        move_attributes_into_queries(&mut query);
+        let response = client
+            .call_namespace(name, NamespaceCall::Query(&query))
+            .await;
+        let response =
+            response.map_err(|error| error.within(&format!("question `{:.64}`", question.id)))?;
+        Ok::<_, Error>((
+            ranking(&response, attribute)?,
+            response["performance"]["embedding_incomplete"] == true,
+        ))
+    });
+    let (rankings, lacks_vectors): (Vec<Vec<String>>, Vec<bool>) =
+        answers.buffered(QUERY_CONCURRENCY).try_collect().await?;
+    if lacks_vectors.contains(&true) {
+        eprintln!(
+            "elacsym: some documents of `{name}` are not embedded yet, and were found only by their words"
+        );
+    }
+    let pairs = || rankings.iter().zip(questions);
+    let has_judged_result = pairs()
+        .any(|(ranking, question)| ranking.iter().any(|id| question.grades.contains_key(id)));
+    if let Some(id) = rankings
+        .iter()
+        .flatten()
+        .next()
+        .filter(|_| !has_judged_result)
+    {
+        eprintln!(
+            "elacsym: no result of `{name}` is judged: a result has the {attribute} `{id:.64}`, and a judgment names `{:.64}`; \
+             --document chooses the attribute",
+            questions[0].grades.keys().next().map_or("", String::as_str)
+        );
+    }
+    Ok(pairs()
+        .map(|(ranking, question)| Measures::new(ranking, &question.grades, args.cutoff.into()))
+        .collect())
+}
+
+/// Several queries each name their own attributes.
+fn move_attributes_into_queries(body: &mut Value) {
+    if body["queries"].is_array() && body["include_attributes"].is_array() {
+        let attributes = body["include_attributes"].take();
+        let queries = body["queries"]
+            .as_array_mut()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_object_mut);
+        for query in queries {
+            query
+                .entry("include_attributes")
+                .or_insert(attributes.clone());
+        }
+    }
+}
+
+/// The documents of a response, each once.
+fn ranking(response: &Value, attribute: &str) -> Result<Vec<String>> {
+    let results = response["results"].as_array().map(Vec::as_slice);
+    let result = match results {
+        Some([result]) => result,
+        _ => response,
+    };
+    let rows = result["rows"].as_array().ok_or_else(|| {
+        Error::invalid("expected one list of rows: fuse several `queries` with `rerank_by`")
+    })?;
+    let value = |row: &Value| {
+        id_text(&row[attribute])
+            .or_else(|| id_text(attribute.split('.').fold(row, |object, name| &object[name])))
+    };
+    let mut seen = BTreeSet::new();
+    // A row without the attribute still takes a rank.
+    let ids = rows.iter().map(|row| value(row).unwrap_or_default());
+    Ok(ids.filter(|id| seen.insert(id.clone())).collect())
+}
