@@ -185,3 +185,17 @@ test("a read-only console shows history and access without any control that chan
   assert.equal((await tableRows(page, "Keys")).length, 1);
   assert.deepEqual([await texts(page, "section button"), await alerts(page)], [[], ""]);
 });
+
+test("an alias is created, switched from another namespace's page, and deleted", async (t) => {
+  const [server, page] = await shop(t, { ELACSYM_AUTH__REFRESH_MS: "100" });
+  await write(server, "shop2", { upsert_rows: ROWS.slice(1) });
+  await type(card(page, "Aliases"), "Alias", "live");
+  await click(card(page, "Aliases"), "Point here");
+  assert.deepEqual(await tableRows(page, "Aliases"), [["live", "Open shop", "Delete alias"]]);
+  await audit(page, "aliases");
+  const other = await visit(t, server, "/console#/history?ns=shop2");
+  await click(card(other, "Aliases"), "Point here");
+  assert.deepEqual(await documents(server, "live"), ROWS.slice(1));
+  await click(card(other, "Aliases"), "Delete alias");
+  assert.deepEqual(await call(server, "GET", "/v1/aliases"), { aliases: [] });
+});

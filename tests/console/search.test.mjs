@@ -230,3 +230,24 @@ test("search of an embedded text finds documents that have none of its words", a
   assert.deepEqual(await texts(page, ".hits mark"), ["ships"]);
   assert.equal(await alerts(page), "");
 });
+
+test("hits are limited to one for each value, or made varied, also after a reload", async (t) => {
+  const server = await serve(t, {}, []);
+  const upsert_rows = [
+    { id: 1, file: "a", text: "sea", vector: [1, 0] },
+    { id: 2, file: "a", text: "sea wall", vector: [1, 0] },
+    { id: 3, file: "b", text: "sea wall there", vector: [0, 1] },
+  ];
+  const schema = { text: { type: "string", full_text_search: true } };
+  await call(server, "POST", "/v2/namespaces/notes", { upsert_rows, schema, distance_metric: "cosine_distance" });
+  const page = await visit(t, server);
+  await type(page, "Search", "sea");
+  assert.deepEqual(await hitIds(page), ["1", "2", "3"]);
+  await tick(page, "Varied");
+  assert.deepEqual(await hitIds(page), ["1", "3", "2"]);
+  await choose(page, "One hit per", "file");
+  await page.reload();
+  await settled(page);
+  assert.deepEqual(await hitIds(page), ["1", "3"]);
+  await audit(page, "ranking");
+});

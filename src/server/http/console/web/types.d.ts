@@ -106,6 +106,9 @@ interface SearchState {
   like: { row: Row; attribute: string } | null;
   choices: Map<string, FacetChoice>;
   sort: [attribute: string, direction: string] | null;
+  /** The attribute of which each value has only its best hit; empty for none. */
+  onePer: string;
+  isDiverse: boolean;
   page: number;
   isTable: boolean;
 }

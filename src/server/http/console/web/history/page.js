@@ -1,7 +1,8 @@
-// The history page: snapshots, branches, the versions of a document, undo and backups.
+// The history page: snapshots, branches, aliases, the versions of a document, undo and backups.
 
 import { isReadOnly } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { aliasesCard } from "./aliases.js";
 import { backupsCard } from "./backups.js";
 import { branchesCard } from "./branches.js";
 import { snapshotsCard } from "./snapshots.js";
@@ -17,6 +18,7 @@ export function historyPage(page) {
     versionsCard(page),
     undo?.element,
     backupsCard(page),
+    aliasesCard(page),
   ];
   return h("div", { class: "columns" }, h("div", { class: "stack" }, cards), page.panel.element);
 }

@@ -86,7 +86,8 @@ function textClause({ name, full_text_search }, text, isPrefix = false) {
 function remainder(row, words) {
   const score = explanations(row).find(({ query }) => query === 0)?.dist ?? 0;
   const value = words.reduce((rest, word) => rest - word.value, score);
-  return value > ROUNDING * score ? [{ label: t("explain.remainder"), value }] : [];
+  const label = t(value > 0 ? "explain.remainder" : "explain.discount");
+  return Math.abs(value) > ROUNDING * score ? [{ label, value }] : [];
 }
 
 /** @param {Row} row */

@@ -14,6 +14,7 @@ import { facets } from "./facets.js";
 import { hits } from "./hits.js";
 import { pictureConsent } from "./pictures.js";
 import { FUSED_ROWS, hitsQuery, isSemantic, PAGE_ROWS, ROWS_MAX } from "./query.js";
+import { rankingControls } from "./ranking.js";
 import { parseSort, readState, stateHref } from "./state.js";
 
 /** @typedef {(change: Partial<SearchState>) => void} Update */
@@ -63,9 +64,11 @@ export async function searchPage(page) {
     const isByDistance = state.like || isSemantic(namespace, state);
     fill(summary, t(isByDistance ? "hits.nearest" : "hits.count", { count, ms: reply.performance.server_total_ms }));
     map?.highlight(state.text || state.like || state.choices.size > 0 ? rows : []);
+    // The number of groups is not known, only whether this page is the last.
+    const isLastOfGroups = state.onePer && rows.length < PAGE_ROWS;
     const pages = Math.min(
-      Math.ceil(count / PAGE_ROWS),
-      Math.floor((body.queries ? FUSED_ROWS : ROWS_MAX) / PAGE_ROWS),
+      isLastOfGroups ? state.page + 1 : Math.ceil(count / PAGE_ROWS),
+      Math.floor((body.queries || body.diversity ? FUSED_ROWS : ROWS_MAX) / PAGE_ROWS),
     );
     return [
       interpretation && interpretationNotes(interpretation),
@@ -161,6 +164,7 @@ function arrangement(namespace, state, update) {
           update({ sort: parseSort(sort) }),
         ),
       ),
+    rankingControls(namespace, state, update),
     field(
       t("hits.view"),
       select(views, state.isTable ? "table" : "", (view) => update({ isTable: view === "table", page: state.page })),

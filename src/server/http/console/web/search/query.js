@@ -2,6 +2,7 @@
 
 import { own } from "../lib/json.js";
 import { isList, isVector, isVectorList, searchedAttributes, unusedName } from "../lib/schema.js";
+import { rankingFields } from "./ranking.js";
 
 export const PAGE_ROWS = 12;
 /** The server's limit on `offset + limit`. */
@@ -111,7 +112,7 @@ export function hitsQuery(namespace, state, compute_attributes = highlights(name
   const { like, sort } = state;
   const vectors = namespace.attributes.filter((one) => isVector(one) || isVectorList(one)).map(({ name }) => name);
   const returned = vectors.length > 0 ? { exclude_attributes: vectors } : { include_attributes: true };
-  const page = { limit: PAGE_ROWS, offset: state.page * PAGE_ROWS || undefined };
+  const page = { ...rankingFields(state, PAGE_ROWS, FUSED_ROWS), offset: state.page * PAGE_ROWS || undefined };
   const [byWords, filters] = [searchOf(namespace, state), combine("And", filtersOf(namespace, state))];
   const search = isSemantic(namespace, state) ? { query: state.text, ...byWords, semantic: true } : byWords;
   const byVector = like && [like.attribute, "ANN", own(like.row, like.attribute) ?? null];

@@ -22,6 +22,8 @@ export async function readState({ namespace, params, signal }) {
     like,
     choices: new Map(/** @type {[string, FacetChoice][]} */ (fields(parseObject(params.get("filters") ?? "{}")))),
     sort: like ? null : parseSort(params.get("sort") ?? ""),
+    onePer: params.get("per") ?? "",
+    isDiverse: params.has("diverse"),
     page: Math.max(0, Math.trunc(Number(params.get("page"))) - 1) || 0,
     isTable: params.get("view") === "table",
   };
@@ -34,7 +36,7 @@ export function parseSort(text) {
 }
 
 /** @param {Namespace} namespace @param {SearchState} state */
-export function stateHref(namespace, { text, like, choices, sort, page, isTable }) {
+export function stateHref(namespace, { text, like, choices, sort, onePer, isDiverse, page, isTable }) {
   return href("search", {
     ns: namespace.name,
     q: text,
@@ -42,6 +44,8 @@ export function stateHref(namespace, { text, like, choices, sort, page, isTable 
     vector: like?.attribute,
     filters: choices.size > 0 ? stringify(/** @type {JsonObject} */ (Object.fromEntries(choices))) : "",
     sort: sort?.join(" "),
+    per: onePer,
+    diverse: isDiverse ? "1" : "",
     page: page > 0 ? String(page + 1) : "",
     view: isTable ? "table" : "",
   });
