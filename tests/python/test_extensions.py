@@ -37,6 +37,30 @@ def test_past_states_are_read_compared_undone_and_restored(ns):
         prices(ns, as_of=monday)
 
 
+def test_alias_is_switched_and_a_query_groups_the_rows_of_several_namespaces():
+    with elacsym.open("memory://", {"auth.refresh_ms": 100}) as db:
+        for name, ids in [("old", [1]), ("new", [2, 3]), ("shared", [4])]:
+            rows = [{"id": id, "vector": [1, id], "file": name} for id in ids]
+            db.namespace(name).write(upsert_rows=rows, distance_metric="euclidean_squared")
+        assert (db.set_alias("live", "old"), db.set_alias("live", "new", if_namespace="old")) == (None, "old")
+        assert db.aliases() == {"live": "new"}
+        response = db.namespace("live").query(
+            rank_by=("vector", "ANN", [1, 0]),
+            limit={"total": 5, "per": {"attributes": ["file"], "limit": 1}},
+            include_attributes=["file"],
+            namespaces=["shared"],
+            max_distance=20,
+        )
+        assert [(row.id, row["$namespace"]) for row in response.rows] == [(2, "new"), (4, "shared")]
+        assert response.to_arrow()["$namespace"].to_pylist() == ["new", "shared"]
+        assert [row.id for row in db.namespace("live").query(rank_by=("vector", "ANN", ("Rows", 2)), limit=5).rows] == [
+            3
+        ]
+        db.delete_alias("live")
+        with pytest.raises(elacsym.NotFoundError, match="alias `live`"):
+            db.delete_alias("live")
+
+
 def test_branch_is_merged_back(db, ns):
     ns.write(upsert_rows=[{"id": 1, "price": 10}, {"id": 2, "price": 20}])
     sale = db.namespace("sale")

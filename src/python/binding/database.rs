@@ -161,7 +161,7 @@ impl Database {
         let service = session.service();
         let work = async {
             let began_ms = service.clock().monotonic_ms();
-            let tenant = admit(session.caller(), namespace, Action::Write)?;
+            let tenant = admit(session.caller(), namespace, Action::Write).await?;
             let key = match key.map(str::as_bytes) {
                 Some(text) => check_key(text)
                     .and(Ok(Some(idempotency_key(text, &input.canonical_bytes()?))))?,
@@ -234,7 +234,7 @@ impl Database {
     ) -> PyResult<Vec<u8>> {
         let (session, (job, segments)) = (self.session(py)?, decode_parts(py, job, segments)?);
         session.run(py, None, async {
-            let tenant = admit(session.caller(), namespace, Action::Manage)?;
+            let tenant = admit(session.caller(), namespace, Action::Manage).await?;
             encode(&tenant.index_load(&job, segments).await?)
         })
     }
@@ -248,7 +248,7 @@ impl Database {
     ) -> PyResult<Vec<u8>> {
         let (session, job, indexing) = (self.session(py)?, decode(py, job)?, decode(py, indexing)?);
         session.run(py, None, async {
-            let tenant = admit(session.caller(), namespace, Action::Manage)?;
+            let tenant = admit(session.caller(), namespace, Action::Manage).await?;
             encode(&tenant.advance_load_index(&job, indexing).await?)
         })
     }
@@ -262,7 +262,7 @@ impl Database {
     ) -> PyResult<Vec<u8>> {
         let (session, job, task) = (self.session(py)?, decode(py, job)?, decode(py, task)?);
         session.run(py, None, async {
-            let tenant = admit(session.caller(), namespace, Action::Manage)?;
+            let tenant = admit(session.caller(), namespace, Action::Manage).await?;
             encode(&tenant.run_load_index_task(&job, &task).await?)
         })
     }
@@ -278,7 +278,7 @@ impl Database {
         let clock = session.service().clock();
         let began_ms = clock.monotonic_ms();
         session.run(py, None, async {
-            let tenant = admit(session.caller(), namespace, Action::Manage)?;
+            let tenant = admit(session.caller(), namespace, Action::Manage).await?;
             let outcome = tenant.commit_load(&job, segments).await?;
             encode_write(&outcome, false, clock.monotonic_ms() - began_ms)
         })
@@ -287,7 +287,8 @@ impl Database {
     fn abort_load(&self, py: Python<'_>, namespace: &str, job: &str) -> PyResult<()> {
         let (session, job): (_, LoadJob) = (self.session(py)?, decode(py, job)?);
         session.run(py, None, async {
-            admit(session.caller(), namespace, Action::Manage)?
+            admit(session.caller(), namespace, Action::Manage)
+                .await?
                 .abort_load(&job)
                 .await
         })
@@ -310,7 +311,8 @@ pub(super) async fn run_query(
 ) -> Result<Outcome> {
     let clock = caller.service().clock();
     let began_us = clock.monotonic_us();
-    let response = admit(caller, namespace, Action::Read)?
+    let response = admit(caller, namespace, Action::Read)
+        .await?
         .run_query(body)
         .await?;
     Ok(Outcome {

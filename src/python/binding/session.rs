@@ -228,6 +228,6 @@ impl Drop for Session {
 }
 
 /// Admits a call to a namespace.
-pub(super) fn admit(caller: &Caller, namespace: &str, action: Action) -> Result<Tenant> {
-    caller.admit(NamespaceName::parse(namespace)?, action)
+pub(super) async fn admit(caller: &Caller, namespace: &str, action: Action) -> Result<Tenant> {
+    caller.enter(NamespaceName::parse(namespace)?, action).await
 }

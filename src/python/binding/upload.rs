@@ -124,7 +124,7 @@ async fn run(
     mut upload: import::Upload,
     purpose: Purpose,
 ) -> Result<Vec<u8>> {
-    let tenant = admit(&caller, &namespace, Action::Write)?;
+    let tenant = admit(&caller, &namespace, Action::Write).await?;
     match purpose {
         Purpose::Import { compression, key } => {
             (upload.content_encoding, upload.idempotency_key) =

@@ -164,6 +164,15 @@ class AsyncDatabase:
         first_page = functools.partial(Database.namespaces, prefix=prefix, cursor=cursor, page_size=page_size)
         return AsyncNamespacePages(self, first_page)
 
+    async def aliases(self) -> dict[str, str]:
+        return await self._run(Database.aliases)
+
+    async def set_alias(self, alias: str, namespace: str, *, if_namespace: str | None = None) -> str | None:
+        return await self._run(lambda database: database.set_alias(alias, namespace, if_namespace=if_namespace))
+
+    async def delete_alias(self, alias: str) -> None:
+        await self._run(lambda database: database.delete_alias(alias))
+
     async def request(self, method: str, path: str, body: object = None, *, timeout: float | None = None) -> Any:
         return await self._run(lambda database: database.request(method, path, body, timeout=timeout))
 

@@ -71,6 +71,24 @@ class Database:
 
         return NamespacePage(fetch, cursor)
 
+    def aliases(self) -> dict[str, str]:
+        """The namespace that each alias stands for."""
+        pages = [self.request("GET", "/v1/aliases")]
+        while cursor := pages[-1].get("next_cursor"):
+            pages.append(self.request("GET", _requests.with_query("/v1/aliases", cursor=cursor)))
+        return {alias["name"]: alias["namespace"] for page in pages for alias in page["aliases"]}
+
+    def set_alias(self, alias: str, namespace: str, *, if_namespace: str | None = None) -> str | None:
+        """Creates an alias, or switches it for all processes at once. Returns the namespace that it stood for."""
+        body = {"namespace": namespace, "if_namespace": if_namespace}
+        previous: str | None = self.request("PUT", f"/v1/aliases/{_requests.escape(alias)}", body).get(
+            "previous_namespace"
+        )
+        return previous
+
+    def delete_alias(self, alias: str) -> None:
+        self.request("DELETE", f"/v1/aliases/{_requests.escape(alias)}")
+
     def request(self, method: str, path: str, body: object = None, *, timeout: float | None = None) -> Any:
         """Calls any route of the HTTP API that answers in JSON, without a network, and returns the body."""
         return _requests.call(self._native, method.upper(), path, body, timeout)

@@ -85,13 +85,18 @@ class Row:
 class SharedQueryFields(TypedDict, total=False):
     allow_degraded: bool
     as_of: Point
+    candidates: int
     consistency: Mapping[str, Any]
+    diversity: float | Mapping[str, Any]
     explain: bool
     flatten: bool
     limit: int | Mapping[str, Any]
+    min_score: float
+    namespaces: Sequence[str]
     offset: int
     plan: Any
-    rerank_by: Sequence[Any]
+    rerank_by: Sequence[Any] | Mapping[str, Any]
+    rescore_by: RankBy
     since: Point
     target_recall: float
     vector_encoding: Literal["float", "base64"]
@@ -104,6 +109,7 @@ class SelectionFields(SharedQueryFields, total=False):
     exclude_attributes: Sequence[str]
     filters: Filter | None
     include_attributes: bool | Sequence[str]
+    max_distance: float
     top_k: int
 
 
