@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from .queries import TENANT_RANKS
+from .queries import STAGED_KINDS, TENANT_RANKS
 
 HEAD = ["required", "goal", "meets"]
 
@@ -14,10 +14,11 @@ class Target:
     goal: Sequence[float]
 
 
-# CPU relative to the kind's peer, and for the search box to our own words.
+# CPU relative to the kind's peer, and for the search box and a ranking stage to our own plain query.
 WARM = {
     "vector": Target([1], [0.4]),
     **dict.fromkeys(TENANT_RANKS, Target([1.5], [0.7])),
+    **dict.fromkeys(STAGED_KINDS, Target([3], [1.5])),
     "words": Target([1.5], [0.7]),
     "phrase-ids": Target([3], [1]),
     "search-box": Target([4], [2]),

@@ -12,13 +12,17 @@ import numpy as np
 from vectors.datasets import K, Vectors, nearest
 from vectors.server import encoded
 
-from .rows import Rows, tenant_name
+from .rows import FIRST_SECOND, Rows, tenant_name
 
 # The ranks of tenants that have 4 to 10 %, 0.4 to 1.7 % and about 0.05 % of the rows.
 TENANT_RANKS = {"large-tenant": range(2, 5), "medium-tenant": range(8, 25), "small-tenant": range(110, 131)}
 VECTOR_KINDS = ("vector-ids", "vector", *TENANT_RANKS)
-KINDS = (*VECTOR_KINDS, "words", "phrase-ids", "both", "search-box", "newest", "by-id")
+# Vector queries with a ranking stage: the best row of each tenant, and a boost for recent rows.
+STAGED_KINDS = ("grouped", "boosted")
+KINDS = (*VECTOR_KINDS, *STAGED_KINDS, "words", "phrase-ids", "both", "search-box", "newest", "by-id")
 RETURNED = ["text", "tenant"]
+ONE_PER_TENANT = {"attributes": ["tenant"], "limit": 1}
+RECENCY = ["Decay", ["Dist", ["Attribute", "at"], FIRST_SECOND + 600_000], {"midpoint": 100_000}]
 WORDS = 3
 # Draws in a row that give nothing new, after which a stream may repeat itself.
 DRAWS_MAX = 1_000
@@ -44,7 +48,7 @@ class Query:
             both = [{"rank_by": rank, **page} for rank in (self.by_vector(), self.by_words())]
             return json.dumps({"queries": both, "rerank_by": ["RRF"], "limit": K}).encode()
         of_tenant = {"filters": ["tenant", "Eq", self.tenant]} if self.tenant else {}
-        return json.dumps({**self.selection(), **of_tenant, **page}).encode()
+        return json.dumps({**page, **self.selection(), **of_tenant}).encode()
 
     def selection(self) -> dict[str, object]:
         match self.kind:
@@ -54,6 +58,10 @@ class Query:
                 return {"rank_by": self.by_words(), "filters": ["text", "ContainsTokenSequence", self.text]}
             case "search-box":
                 return {"search": self.text}
+            case "grouped":
+                return {"rank_by": self.by_vector(), "limit": {"total": K, "per": ONE_PER_TENANT}}
+            case "boosted":
+                return {"rank_by": ["Sum", [self.by_vector(), ["Product", 0.1, RECENCY]]]}
             case "newest":
                 return {"rank_by": ["at", "desc"]}
             case "by-id":
@@ -107,7 +115,7 @@ class Workload:
             place = draw.randrange(self.rows.writable, len(self.rows.vectors))
             # tantivy and the search box parse apostrophes and hyphens as syntax.
             words = [word for word in self.rows.passages[place].lower().split() if word.isalpha()]
-        vector = np.array(self.rows.vectors[place]) if kind in (*VECTOR_KINDS, "both") else None
+        vector = np.array(self.rows.vectors[place]) if kind in (*VECTOR_KINDS, *STAGED_KINDS, "both") else None
         tenant = tenant_name(draw.choice(TENANT_RANKS[kind])) if kind in TENANT_RANKS else ""
         # Of few rows, a small tenant has less than a page.
         if tenant and tenant not in self.places:

@@ -13,13 +13,15 @@ from . import goals
 from .asking import ask, warm_up
 from .bench import Bench, Comparison, milliseconds, recall_text
 from .peers import PEER_OF
-from .queries import Query, Workload, recall, take
+from .queries import STAGED_KINDS, Query, Workload, recall, take
 from .store import NO_MERGES
 
 TUNING_QUERIES = 100
 # A small tenant is searched exactly, and a peer would pay out of proportion for a recall of 1.
 MATCHED_RECALL_MAX = 0.99
 OUR_WORDS = "our words"
+# The kinds that are compared with another of ours.
+BASELINES = {"search-box": "words", **dict.fromkeys(STAGED_KINDS, "vector")}
 LEGEND = f"""\
 Warm and flushed, on a local directory. Elacsym's CPU is that of the whole server, with HTTP and strong consistency.
 Peers run in process and are driven through Python: their CPU includes the binding. Qdrant Edge runs at Elacsym's
@@ -109,8 +111,8 @@ def comparison(kind: str, contests: Mapping[str, Contest], workload: Workload) -
         setting = library.knob.format(" to ".join(map(str, contest.theirs)))
         own = replace(own, other=library.name, other_setting=setting)
         return replace(own, other_cpu_seconds=theirs, other_recall=their_recall, equal=equal)
-    if kind == "search-box" and "words" in contests:
-        return replace(own, other=OUR_WORDS, other_cpu_seconds=contests["words"].ours.cpu_seconds)
+    if (baseline := BASELINES.get(kind, "")) in contests:
+        return replace(own, other=f"our {baseline}", other_cpu_seconds=contests[baseline].ours.cpu_seconds)
     return own
 
 
