@@ -58,7 +58,8 @@ def test_grpc_queries_with_models_a_ranking_stage_and_an_alias_equal_those_over_
     page, per = {"limit": 5, "include_attributes": ["text", "shelf"]}, {"attributes": ["shelf"], "limit": 1}
     near, near_json = {"attribute": "text", "embed": {"text": "sea"}}, ["text", "ANN", ["Embed", "sea"]]
     by_meaning, by_meaning_json = page | {"rank_by": {"ann": near}}, page | {"rank_by": near_json}
-    shelf, shelf_json = {"attribute": "shelf"}, ["Attribute", "shelf"]
+    shelf = {"max": {"scores": [{"constant": 0}, {"attribute": "shelf"}]}}
+    shelf_json = ["Max", [0, ["Attribute", "shelf"]]]
     stage = {"max_distance": 0.9, "candidates": 5, "min_score": 0.1}
     rerank = {"model": "ranker", "attribute": "text", "query": "cake"}
     search = {"search": {"query": "boat", "semantic": 0.4}}

@@ -15,13 +15,13 @@ pub(super) struct Layout<const N: usize> {
 }
 
 /// The number of a line, or of an element of an array, and its content.
-type Numbered<T> = (u64, T);
+type WithNumber<T> = (u64, T);
 
 /// Reads all records. Errors: `InvalidRequest` naming the line.
 pub(super) fn read_records<const N: usize>(
     text: &str,
     layout: &Layout<N>,
-) -> Result<Vec<Numbered<[String; N]>>> {
+) -> Result<Vec<WithNumber<[String; N]>>> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let not_json = |error| Error::invalid("expected JSON").with_source(error);
     match text.trim_start().chars().next() {
@@ -64,7 +64,10 @@ impl<const N: usize> Layout<N> {
         self.by_names(|name| id_text(&object[name]))
     }
 
-    fn of_table(&self, mut rows: Vec<Numbered<Vec<String>>>) -> Result<Vec<Numbered<[String; N]>>> {
+    fn of_table(
+        &self,
+        mut rows: Vec<WithNumber<Vec<String>>>,
+    ) -> Result<Vec<WithNumber<[String; N]>>> {
         let first_row = rows.first().map(|(_, row)| row.clone()).unwrap_or_default();
         let column = |name: &str| {
             first_row
@@ -105,10 +108,10 @@ impl<const N: usize> Layout<N> {
 }
 
 fn convert<T, R>(
-    items: impl IntoIterator<Item = Numbered<T>>,
+    items: impl IntoIterator<Item = WithNumber<T>>,
     unit: &str,
     read: impl Fn(T) -> Result<R>,
-) -> Result<Vec<Numbered<R>>> {
+) -> Result<Vec<WithNumber<R>>> {
     let read = |(number, item)| {
         Ok((
             number,
@@ -118,14 +121,14 @@ fn convert<T, R>(
     items.into_iter().map(read).collect()
 }
 
-fn lines(text: &str) -> impl Iterator<Item = Numbered<&str>> {
+fn lines(text: &str) -> impl Iterator<Item = WithNumber<&str>> {
     (1..)
         .zip(text.lines())
         .filter(|(_, line)| !line.trim().is_empty())
 }
 
 /// Splits a table at the separator of its first line: a tab, a comma or semicolon after the first cell, or else spaces.
-fn rows(text: &str) -> Result<Vec<Numbered<Vec<String>>>> {
+fn rows(text: &str) -> Result<Vec<WithNumber<Vec<String>>>> {
     let first_line = lines(text)
         .next()
         .map_or("", |(_, line)| line.trim_start_matches(' '));
