@@ -57,7 +57,7 @@ pub(super) async fn bind_with_spellings<'a>(
     let mut words = translation.words.clone();
     // A word that is stored with accents or punctuation is no typo.
     words.retain(|word| !(spellings.variants.iter()).any(|variant| variant.spells(&word.text)));
-    let mut words = typos::with_frequencies(source, words, found.frequencies).await?;
+    let words = typos::with_frequencies(source, words, found.frequencies).await?;
     // A typo may have a stem that documents have, as `tilte` does. In a few words it counts as a rare word with that frequency.
     let absent_words = words.iter().filter(|(_, frequency)| *frequency == 0);
     let stem_frequency = |word: &Word| found.stem_frequencies.get(&word.text).copied().unwrap_or(0);
@@ -66,14 +66,6 @@ pub(super) async fn bind_with_spellings<'a>(
         .collect();
     suspects.retain(|(_, frequency)| *frequency == 0 || translation.words.len() <= WORDS_MAX);
     spellings.corrections = typos::correct(source, &suspects).await?;
-    // If it stays, it is the first to be corrected should no row have all the words.
-    for (word, frequency) in &mut words {
-        let is_corrected = spellings
-            .corrections
-            .iter()
-            .any(|correction| correction.word == *word);
-        *frequency = (*frequency).max(u64::from(!is_corrected && stem_frequency(word) > 0));
-    }
     if !spellings.variants.is_empty()
         || !spellings.corrections.is_empty()
         || !spellings.short_attributes.is_empty()
