@@ -453,3 +453,25 @@ async fn stop_words_that_older_servers_lack_need_their_format_level() {
     rig.in_every_place(async |rig| assert!(rig.ids(query.clone()).await.is_empty()))
         .await;
 }
+
+#[tokio::test]
+async fn stem_makes_no_whole_value_of_a_row_that_has_the_word_and_possessives_are_corrected() {
+    let rows = [
+        json!({"id": 1, "title": "Gardeners", "tags": ["garden", "spade"]}),
+        json!({"id": 2, "title": "Garden", "tags": ["tree"]}),
+        json!({"id": 3, "title": "The Shipman\u{2019}s Long Tale"}),
+        json!({"id": 4, "title": "The Tale"}),
+    ];
+    let options = json!({"language": "english", "stemming": true});
+    let schema = json!({"title": {"type": "string", "full_text_search": options}, "tags": {"type": "[]string", "full_text_search": options}});
+    for place in PLACES {
+        let app = filled(&rows, &schema, place).await;
+        for (search, first) in [("garden", 2), ("gardeners", 1), ("the seipman's tale", 3)] {
+            assert_eq!(
+                ids(&app, json!({"search": search, "limit": 1})).await,
+                [first],
+                "{search} in the {place}"
+            );
+        }
+    }
+}

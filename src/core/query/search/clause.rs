@@ -22,6 +22,8 @@ pub(super) enum Clause {
     Boost(f64, Box<Clause>),
     /// A correction, variant or synonym. The terms of a phrase score even where they lie apart, which needs no positions.
     Inexact(Box<Clause>),
+    /// Like `Inexact`, but too far from the word for a row that has it to count as having the word.
+    Loose(Box<Clause>),
     Group(Group),
 }
 
@@ -32,6 +34,8 @@ pub(super) struct TextLeaf<'a> {
     pub(super) slop: Option<u32>,
     /// Whether they are as typed.
     pub(super) is_exact: bool,
+    /// Whether they only add to the score.
+    pub(super) is_loose: bool,
 }
 
 /// Operands by their occurrence, as in Lucene's boolean query.
@@ -115,12 +119,16 @@ impl Clause {
                 terms,
                 slop: *slop,
                 is_exact: true,
+                is_loose: false,
             }],
             Self::Condition { .. } => Vec::new(),
             Self::Boost(_, clause) => clause.leaves(),
-            Self::Inexact(clause) => {
+            Self::Inexact(clause) | Self::Loose(clause) => {
                 let mut leaves = clause.leaves();
-                leaves.iter_mut().for_each(|leaf| leaf.is_exact = false);
+                for leaf in &mut leaves {
+                    leaf.is_exact = false;
+                    leaf.is_loose |= matches!(self, Self::Loose(_));
+                }
                 leaves
             }
             Self::Group(group) => {
@@ -136,6 +144,7 @@ impl Clause {
             Self::Text { .. } | Self::Condition { .. } => keep(self).then(|| self.clone()),
             Self::Boost(weight, clause) => Some(clause.retained(keep)?.boosted(*weight)),
             Self::Inexact(clause) => Some(Self::Inexact(Box::new(clause.retained(keep)?))),
+            Self::Loose(clause) => Some(Self::Loose(Box::new(clause.retained(keep)?))),
             Self::Group(group) => {
                 let clauses = group.should.iter();
                 Self::any(clauses.filter_map(|clause| clause.retained(keep)).collect())
@@ -146,7 +155,7 @@ impl Clause {
     /// Whether matches can differ in relevance: the clause asks for text, or has a boost.
     pub(super) fn is_ranked(&self) -> bool {
         match self {
-            Self::Text { .. } | Self::Boost(..) | Self::Inexact(_) => true,
+            Self::Text { .. } | Self::Boost(..) | Self::Inexact(_) | Self::Loose(_) => true,
             Self::Condition { .. } => false,
             Self::Group(group) => group.must.iter().chain(&group.should).any(Self::is_ranked),
         }
@@ -157,7 +166,9 @@ impl Clause {
         match self {
             Self::Text { slop, .. } => slop.is_none(),
             Self::Condition { .. } => false,
-            Self::Boost(_, clause) | Self::Inexact(clause) => clause.is_any_term(),
+            Self::Boost(_, clause) | Self::Inexact(clause) | Self::Loose(clause) => {
+                clause.is_any_term()
+            }
             Self::Group(group) => {
                 group.is_disjunction() && group.should.iter().all(Self::is_any_term)
             }
@@ -203,7 +214,7 @@ impl fmt::Display for Clause {
                 write!(f, "({clause})^{weight}")
             }
             Self::Boost(weight, clause) => write!(f, "{clause}^{weight}"),
-            Self::Inexact(clause) => clause.fmt(f),
+            Self::Inexact(clause) | Self::Loose(clause) => clause.fmt(f),
             Self::Group(_) => write!(f, "({})", self.to_query_string()),
         }
     }

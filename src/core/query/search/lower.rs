@@ -19,7 +19,9 @@ pub(super) fn filter(clause: &Clause) -> Filter {
             slop: slop.unwrap_or(0),
         },
         Clause::Condition { filter, .. } => filter.clone(),
-        Clause::Boost(_, clause) | Clause::Inexact(clause) => filter(clause),
+        Clause::Boost(_, clause) | Clause::Inexact(clause) | Clause::Loose(clause) => {
+            filter(clause)
+        }
         Clause::Group(group) => {
             let mut conjuncts: Vec<Filter> =
                 group.must.iter().chain(&group.filter).map(filter).collect();
@@ -113,7 +115,7 @@ impl Sum {
     fn add(&mut self, clause: &Clause, weight: f64, is_matched: bool) {
         match clause {
             Clause::Boost(boost, clause) => self.add(clause, weight * boost, is_matched),
-            Clause::Inexact(clause) => self.add(clause, weight, true),
+            Clause::Inexact(clause) | Clause::Loose(clause) => self.add(clause, weight, true),
             Clause::Condition { filter, .. } => {
                 self.0.push((weight, ScoreExpr::Filter(filter.clone())))
             }

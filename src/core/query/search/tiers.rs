@@ -30,7 +30,7 @@ impl PlainWord {
         };
         Word {
             forms: (self.clause.leaves().into_iter())
-                .filter(|leaf| !is_loose_letters(leaf))
+                .filter(|leaf| !leaf.is_loose)
                 .flat_map(forms)
                 .collect(),
             condition: self
@@ -42,17 +42,6 @@ impl PlainWord {
             distance: self.n_stop_words + 1,
         }
     }
-}
-
-/// Whether a leaf is the single letters of a text without spaces. A row that has them all need not have the text.
-fn is_loose_letters(leaf: &TextLeaf<'_>) -> bool {
-    let tokens = &leaf.terms.tokens;
-    !leaf.is_exact
-        && leaf.slop.is_none()
-        && tokens.len() > 1
-        && tokens
-            .iter()
-            .all(|(_, token)| token.starts_with(is_unspaced))
 }
 
 /// The forms of a leaf. An unfinished word has two: as it is, and completed.

@@ -72,7 +72,7 @@ pub struct Correction {
 }
 
 impl Word {
-    /// Analyzes a word for each attribute; `None` unless it is a single word of letters, long enough to correct.
+    /// Analyzes a word for each attribute; `None` unless it is a single word of letters, perhaps a possessive, long enough to correct.
     pub(super) fn new(
         text: &str,
         is_prefix: bool,
@@ -80,8 +80,12 @@ impl Word {
     ) -> Option<Self> {
         let text = text.trim_matches(|character: char| !character.is_alphanumeric());
         let is_letter = |character: char| character.is_alphabetic() && !is_unspaced(character);
-        if !(ONE_TYPO_LETTERS_MIN..=LETTERS_MAX).contains(&text.chars().count())
-            || !text.chars().all(is_letter)
+        let owner = text
+            .strip_suffix("'s")
+            .or(text.strip_suffix("\u{2019}s"))
+            .unwrap_or(text);
+        if !(ONE_TYPO_LETTERS_MIN..=LETTERS_MAX).contains(&owner.chars().count())
+            || !owner.chars().all(is_letter)
         {
             return None;
         }

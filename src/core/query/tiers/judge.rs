@@ -144,6 +144,14 @@ impl<'a> Judge<'a> {
     fn complete(&mut self, tier: Tier, row: u32, hits: &[Hit]) -> Tier {
         let (mut pairs, mut coverage) = (0_u8, 0);
         self.values.clear();
+        // A row that has a word as it is written gains no coverage from another word with the same stem.
+        let written_words = (hits.iter().filter(|hit| !hit.role.is_stem))
+            .fold(0, |bits, hit| bits | hit.role.words);
+        let covering = |token: &[Hit], words_of: fn(&Hit) -> u8| {
+            let words =
+                |hit: &Hit| words_of(hit) & !if hit.role.is_stem { written_words } else { 0 };
+            token.iter().fold(0, |bits, hit| bits | words(hit))
+        };
         for hits in hits.chunk_by(|a, b| a.field == b.field) {
             let number = hits[0].field as usize;
             let (field, n_tokens) = (&self.tiers.fields[number], self.fields[number].length(row));
@@ -167,11 +175,13 @@ impl<'a> Judge<'a> {
                 pairs |= near_words & previous_words << 1;
                 is_leading &= near_words != 0;
                 if is_leading {
-                    leading_words |= token.iter().fold(0, |bits, hit| bits | hit.role.ends);
+                    leading_words |= covering(token, |hit| hit.role.ends);
                 }
-                (words, previous_words, next_position) =
-                    (words | own_words, own_words, token[0].position + 1);
+                words |= covering(token, |hit| hit.role.words);
+                (previous_words, next_position) = (own_words, token[0].position + 1);
             }
+            let is_whole =
+                is_whole && tokens().all(|token| covering(token, |hit| hit.role.words) != 0);
             // The request's weights must prevail.
             if !field.is_minor && is_whole && words == self.all_words {
                 coverage = WHOLE;

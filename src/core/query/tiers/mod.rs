@@ -19,7 +19,7 @@ use crate::index::{Term, TextDetail};
 use crate::rows::number_column;
 use crate::text::QueryTokens;
 use crate::types::filter::Filter;
-use crate::types::tokens::Symbols;
+use crate::types::tokens::{Derivation, Symbols};
 use crate::types::{Analysis, AttrId, AttributeType, NamespaceSchema};
 
 pub use matches::FullMatches;
@@ -99,6 +99,7 @@ struct TermRole {
     words: u8,
     /// The words of which it ends a form.
     ends: u8,
+    is_stem: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -148,7 +149,10 @@ impl BoundTiers {
                                 text: text.clone(),
                                 is_prefix,
                             });
-                            field.roles.push(TermRole::default());
+                            field.roles.push(TermRole {
+                                is_stem: Derivation::of(&**text) == Some(Derivation::Stem),
+                                ..TermRole::default()
+                            });
                             field.terms.len() - 1
                         });
                     field.roles[term].words |= bit;

@@ -154,24 +154,21 @@ impl Resolver<'_> {
             for (attribute, term) in &suggestion.terms {
                 let field = fields.iter().find(|field| field.attribute == *attribute);
                 let weight = weight * field.map_or(1.0, |field| field.weight);
-                let mut forms = vec![(QueryTokens::of([term.clone()]), 1.0)];
-                if let Some(analysis) = self.analysis(attribute).filter(Analysis::has_both_forms) {
-                    forms[0].1 = WRITTEN_FORM_WEIGHT;
-                    let stem = (!is_stop_word(&analysis, term))
-                        .then(|| analyze_query(&analysis, &[term], false));
-                    forms.extend(
-                        stem.filter(|stem| !stem.is_empty())
-                            .map(|stem| (stem, 1.0 - WRITTEN_FORM_WEIGHT)),
-                    );
+                let written = Clause::Inexact(Box::new(any_term(
+                    attribute,
+                    QueryTokens::of([term.clone()]),
+                )));
+                let Some(analysis) = self.analysis(attribute).filter(Analysis::has_both_forms)
+                else {
+                    clauses.push(written.boosted(weight));
+                    continue;
+                };
+                clauses.push(written.boosted(weight * WRITTEN_FORM_WEIGHT));
+                let stem = analyze_query(&analysis, &[term], false);
+                if !stem.is_empty() && !is_stop_word(&analysis, term) {
+                    let stem = Clause::Loose(Box::new(any_term(attribute, stem)));
+                    clauses.push(stem.boosted(weight * (1.0 - WRITTEN_FORM_WEIGHT)));
                 }
-                clauses.extend(forms.into_iter().map(|(terms, share)| {
-                    let text = Clause::Text {
-                        attribute: attribute.clone(),
-                        terms,
-                        slop: None,
-                    };
-                    Clause::Inexact(Box::new(text.boosted(weight * share)))
-                }));
             }
             weight /= 4.0;
         }
@@ -201,23 +198,13 @@ impl Resolver<'_> {
         };
         let (mut clauses, leaves) = (Vec::new(), written.leaves());
         let (terms, slop) = leaves.first().map(|leaf| (leaf.terms, leaf.slop))?;
-        let is_gram = |(_, term): &(usize, Box<str>)| term.starts_with(is_unspaced);
         if analysis.tokenizer == Tokenizer::MultilingualV2
             && context.is_optional
             && !context.is_negated
             && slop.is_none()
             && terms.tokens.iter().any(is_gram)
         {
-            let by_letter = Analysis {
-                max_token_length: 1,
-                ..analysis.as_written()
-            };
-            let mut letters = analyze_query(&by_letter, &[literal.text], false);
-            letters.tokens.retain(is_gram);
-            if letters.tokens.len() > 1 && letters.tokens.len() <= self.budget {
-                self.spend_budget(letters.tokens.len())?;
-                clauses.push(inexact(letters, None, LETTER_WEIGHT));
-            }
+            clauses.extend(self.letters(attribute, analysis, literal.text));
         }
         let has_stems = analysis.has_both_forms() && !terms.tokens.iter().all(is_gram);
         // An unfinished word has no stem yet, and may not stay a stop word.
@@ -245,6 +232,23 @@ impl Resolver<'_> {
         };
         clauses.insert(0, written.boosted(weight));
         Clause::any(clauses)
+    }
+
+    /// The single letters of a text without spaces. A row that has them all need not have the text.
+    fn letters(&mut self, attribute: &str, analysis: &Analysis, text: &str) -> Option<Clause> {
+        let by_letter = Analysis {
+            max_token_length: 1,
+            ..analysis.as_written()
+        };
+        let mut letters = analyze_query(&by_letter, &[text], false);
+        letters.tokens.retain(is_gram);
+        if !(2..=self.budget).contains(&letters.tokens.len()) {
+            return None;
+        }
+        self.spend_budget(letters.tokens.len())?;
+        Some(Clause::Loose(Box::new(
+            any_term(attribute, letters).boosted(LETTER_WEIGHT),
+        )))
     }
 
     /// Whether a word is a stop word in a default attribute that has stems.
@@ -303,6 +307,19 @@ impl Resolver<'_> {
             Some(prefix_tokens) => Some(clause(prefix_tokens)),
         }
     }
+}
+
+fn any_term(attribute: &str, terms: QueryTokens) -> Clause {
+    Clause::Text {
+        attribute: attribute.to_owned(),
+        terms,
+        slop: None,
+    }
+}
+
+/// Whether a token is made of letters of a script without spaces.
+fn is_gram((_, term): &(usize, Box<str>)) -> bool {
+    term.starts_with(is_unspaced)
 }
 
 /// Whether a text is a single letter, a stop word, or one or two letters short of one. The analyzer does not list them.
