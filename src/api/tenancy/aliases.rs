@@ -61,7 +61,11 @@ impl Tenancy {
             Ok((AccessChange::PutAlias(record), earlier_target.cloned()))
         };
         let earlier_target = self.log.commit((actor, "put_alias"), put).await?;
-        if earlier_target.is_none() {
+        // A request that changes nothing may repeat one whose server died while it waited.
+        if earlier_target
+            .as_ref()
+            .is_none_or(|earlier| earlier == namespace)
+        {
             self.settle_new_alias(actor, name).await?;
         }
         Ok(earlier_target)

@@ -349,3 +349,28 @@ async fn each_namespace_of_a_query_keeps_its_permissions_status_and_quotas() {
         .await
         .refused(403, "suspended");
 }
+
+#[tokio::test(start_paused = true)]
+async fn repetition_of_an_interrupted_creation_takes_back_an_alias_that_hides_a_namespace() {
+    let mut server = Server::new().await;
+    let unaware = server.another().await;
+    server.fill("a", [1]).await;
+    let interrupt = async {
+        while server.call(OPERATOR, "GET", LIVE, Value::Null).await.status != 200 {
+            sleep_ms(1).await;
+        }
+        unaware.fill("live", [9]).await;
+    };
+    tokio::select! {
+        _ = server.point(OPERATOR, "a") => panic!("the creation has not waited"),
+        () = interrupt => {}
+    }
+    server
+        .point(OPERATOR, "a")
+        .await
+        .refused(409, "a namespace has that name");
+    assert_eq!(
+        ids(&server.ask(OPERATOR, "live", all_rows()).await.ok()),
+        [9]
+    );
+}
