@@ -195,14 +195,18 @@ impl Corpus {
                 format!("shop-{}", rng.below(500)),
                 rng.below(100_000) as f64 / 100.0,
             );
-            let words = Value::from_iter((0..4).map(|_| (format!("w{}", rng.below(300)), 0.5)));
+            // Like the output of a model, a sparse vector grows with its text. An estimate without the footer counts on that.
+            let words = Value::from_iter((0..text.split(' ').count().div_ceil(5)).map(|_| {
+                (
+                    format!("w{}", rng.below(300)),
+                    (1 + rng.below(1_000)) as f64 / 1e3,
+                )
+            }));
             json!({"id": id * self.id_step, "vector": self.vectors[id], "text": text, "year": year, "shop": shop, "price": price, "kind": format!("k{}", rng.below(8)), "words": words})
         };
         let rows: Vec<Value> = self.texts.iter().enumerate().map(row).collect();
-        // With this tokenizer, the dictionary of the real texts is small enough to be fetched with the footer. Without those bytes on
-        // both sides, the estimates for 50 rows of a sparse ranking are up to four times too high.
         let schema = json!({
-            "text": {"type": "string", "full_text_search": {"tokenizer": "multilingual_v1"}}, "price": "float",
+            "text": {"type": "string", "full_text_search": true}, "price": "float",
             "words": {"type": "{}f16", "sparse_knn": {"distance_metric": "dot_product"}},
         });
         for segment in rows.chunks(rows.len().div_ceil(n_segments)) {
