@@ -49,9 +49,9 @@ const LAYERS: &[(&str, &str)] = &[
     ("files",            "BASE rows format"),
     ("access",           "BASE config runtime store filter format fleet"),
     ("tenancy",          "BASE config runtime store query format engine access"),
-    ("wire",             "BASE config runtime text filter query format fleet engine files access tenancy"),
+    ("wire",             "BASE config runtime models text filter query format fleet engine files access tenancy"),
     ("import",           "BASE config runtime query engine db files tenancy wire"),
-    ("service",          "BASE ENGINE config telemetry runtime query format fleet access tenancy wire import"),
+    ("service",          "BASE ENGINE config telemetry runtime models query format fleet access tenancy wire import"),
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
     ("mcp",              "BASE config telemetry tenancy wire service"),

@@ -91,6 +91,7 @@ pub(crate) async fn load(
     loader.count_commits();
     let mut report = loader.report;
     report.notes.extend(loader.widener.notes());
+    report.notes.extend(loader.writer.model_notes());
     report.duration_ms = target.clock().monotonic_ms().saturating_sub(start_ms);
     match flush_outcome.and(outcome) {
         Ok(()) => Ok(LoadReply::Report(report)),

@@ -4,6 +4,7 @@ use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::EmbeddingStatus;
+use crate::models::InputLimits;
 use crate::query::comparison::{ComparedQuery, EmbeddingComparison};
 use crate::types::embedding::{EmbedSpec, EmbeddingUpdate};
 
@@ -12,6 +13,13 @@ impl Tenant {
     pub fn embeddings(&self) -> Call<'_, Vec<EmbeddingStatus>> {
         self.perform(Action::Inspect, async move {
             self.engine().embeddings().list(self.name()).await
+        })
+    }
+
+    /// The lengths at which a model cuts documents, also before the namespace exists. Needs [`Action::Write`].
+    pub fn model_input<'a>(&'a self, model: &'a str) -> Call<'a, InputLimits> {
+        self.perform(Action::Write, async move {
+            self.engine().embeddings().input_limits(model).await
         })
     }
 

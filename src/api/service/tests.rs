@@ -185,6 +185,7 @@ fn cases() -> Vec<Case> {
         tenant!(Writer, ReadOnly, import(ImportOptions::default(), upload())),
         tenant!(Writer, ReadOnly, update_schema(parse(parse_schema_body, json!({"year": "int"})))),
         tenant!(Reader, Suspension, embeddings()),
+        tenant!(Writer, ReadOnly, model_input("missing")),
         tenant!(Writer, ReadOnly, add_embedding("missing", EmbedSpec::new("missing"))),
         tenant!(Writer, ReadOnly, update_embedding("missing", EmbeddingUpdate::Remove)),
         tenant!(Admin, Suspension, compare_embedding("missing", Vec::new(), 1)),

@@ -8,6 +8,7 @@ use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::State;
+use crate::models::InputLimits;
 use crate::query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison};
 use crate::query::request::{Embed, Query, QueryRequest, RankBy, Subquery};
 use crate::types::document::{AttributeSpec, SchemaSpec};
@@ -91,6 +92,18 @@ pub struct Embeddings {
 }
 
 impl Embeddings {
+    /// The lengths at which a model cuts documents. Errors: `InvalidRequest` for an unknown model; those of loading it. Cancel safe.
+    #[boxed]
+    pub async fn input_limits(&self, model: &str) -> Result<InputLimits> {
+        self.engine
+            .shared
+            .models
+            .embedder(model)?
+            .0
+            .input_limits()
+            .await
+    }
+
     /// Lists the embeddings by attribute. Reads the ids of the documents that a backfill has left.
     ///
     /// Errors: `NotFound`, `Unavailable`. Cancel safe.

@@ -7,7 +7,7 @@ use super::bind::{EmbeddingPlan, TargetPlan};
 use super::rehearsal::Rehearsal;
 use crate::boxed;
 use crate::error::{Error, Result};
-use crate::models::{ModelMeter, TextRole, TokenEstimate};
+use crate::models::{ModelMeter, TextRole, TokenEstimate, UnreadTexts};
 use crate::namespace::{GrowthPermit, Namespace, NodeState, View};
 use crate::read::Documents;
 use crate::rows::{Fields, raw};
@@ -21,7 +21,11 @@ type VectorsByText = BTreeMap<(String, u32), BTreeMap<Arc<str>, RawValue>>;
 
 /// The vectors of a write that may be sent again, whole or without a text that failed, and their memory. None is paid twice.
 #[derive(Debug, Default)]
-pub(crate) struct PaidVectors(Mutex<(VectorsByText, GrowthPermit)>);
+pub(crate) struct PaidVectors {
+    vectors: Mutex<(VectorsByText, GrowthPermit)>,
+    /// The texts of all writes so far that their models have not read whole.
+    pub(super) unread: Mutex<UnreadTexts>,
+}
 
 impl PaidVectors {
     /// Reserves the memory of a write, or shares that of the failed one.
@@ -31,7 +35,7 @@ impl PaidVectors {
         name: &NamespaceName,
         bytes: u64,
     ) -> Result<GrowthPermit> {
-        let held_memory = self.0.lock().1.clone();
+        let held_memory = self.vectors.lock().1.clone();
         if held_memory.bytes() >= bytes {
             return Ok(held_memory);
         }
@@ -45,7 +49,7 @@ impl PaidVectors {
     }
 
     pub(crate) fn clear(&self) {
-        *self.0.lock() = Default::default();
+        *self.vectors.lock() = Default::default();
     }
 }
 
@@ -119,7 +123,7 @@ impl WriteVectors {
         // Every model is looked up, and the quota asked for all, before the first is paid.
         let (mut calls, mut estimate) = (Vec::new(), TokenEstimate::default());
         for (target, vectors) in self.plan.targets.iter().zip(&self.by_target) {
-            let texts = missing_texts(target, vectors, paid.0.lock().0.get(&key(target)));
+            let texts = missing_texts(target, vectors, paid.vectors.lock().0.get(&key(target)));
             if !texts.is_empty() {
                 let model = shared.models.embedder_for(&target.embedding).await?;
                 estimate += model.estimate(&texts, TextRole::Document);
@@ -127,7 +131,7 @@ impl WriteVectors {
             }
         }
         meter.reserve(estimate)?;
-        let (mut known, held_memory) = std::mem::take(&mut *paid.0.lock());
+        let (mut known, held_memory) = std::mem::take(&mut *paid.vectors.lock());
         let has_earlier_rows = !known.is_empty();
         for (target, model, texts) in calls {
             let embedding = model
@@ -146,7 +150,7 @@ impl WriteVectors {
             let vectors = shared.compute.run_sized(bytes as u64, encode).await?;
             known.entry(key(target)).or_default().extend(vectors);
             if let Some((refused_text, error)) = refusal {
-                *paid.0.lock() = (known, self.memory);
+                *paid.vectors.lock() = (known, self.memory);
                 let error = error.within(&format!("attribute `{}`", target.embedding.source));
                 let text = target.texts.iter().find(|text| text.text == refused_text);
                 return Err(text
@@ -164,7 +168,7 @@ impl WriteVectors {
             by_target.push(vectors.ok_or_else(|| Error::internal("a text has no vector"))?);
         }
         if may_return {
-            *paid.0.lock() = (known, self.memory);
+            *paid.vectors.lock() = (known, self.memory);
         } else if has_earlier_rows {
             // A load with many refusals goes on in smaller batches, whose vectors may be among these.
             for target in &self.plan.targets {
@@ -176,7 +180,7 @@ impl WriteVectors {
             }
             known.retain(|_, vectors| !vectors.is_empty());
             if !known.is_empty() {
-                *paid.0.lock() = (known, held_memory);
+                *paid.vectors.lock() = (known, held_memory);
             }
         }
         Ok(by_target)

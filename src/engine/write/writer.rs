@@ -144,6 +144,9 @@ impl Writer {
             conclude(namespace, result)
         };
         let result = self.catalog.retry(name, attempt).await;
+        if let Some(charge) = charge.get() {
+            *paid.unread.lock() += charge.meter.unread();
+        }
         let result = result.map(|outcome| WriteOutcome {
             embedding: charge.get().and_then(|charge| charge.meter.embedding()),
             ..outcome

@@ -3,18 +3,28 @@
 use axum::Json;
 use axum::response::IntoResponse;
 use elacsym_api::wire::namespace::embeddings::{
-    Comparison, Embeddings, parse_comparison, parse_embedding_change, parse_new_embedding,
+    Comparison, Embeddings, ModelInput, parse_comparison, parse_embedding_change,
+    parse_new_embedding,
 };
+use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::status::Status;
 use elacsym_api::{Payload, Tenant};
 
 use super::error::Reply;
 use super::extract::PathName;
+use crate::config::ModelSettings;
 use crate::types::embedding::EmbeddingUpdate;
 
 /// `GET /v1/namespaces/{ns}/embeddings`.
 pub(super) async fn list(tenant: Tenant) -> Reply<Json<Embeddings>> {
     Ok(Json(tenant.embeddings().await?.into()))
+}
+
+/// `GET /v1/namespaces/{ns}/model-input`.
+pub(super) async fn model_input(tenant: Tenant, parameters: Parameters) -> Reply<Json<ModelInput>> {
+    let model = parameters.only(&["model"])?.text("model");
+    let limits = tenant.model_input(model.unwrap_or(ModelSettings::DEFAULT_NAME));
+    Ok(Json(limits.await?.into()))
 }
 
 /// `PUT /v1/namespaces/{ns}/embeddings/{name}`.

@@ -24,6 +24,7 @@ pub(super) const OPERATION: &str = "/v1/namespaces/{ns}/operations/{token}";
 pub(super) const COMPACTION: &str = "/v1/namespaces/{ns}/config/compaction";
 pub(super) const SYNONYMS: &str = "/v1/namespaces/{ns}/config/synonyms";
 pub(super) const EMBEDDINGS: &str = "/v1/namespaces/{ns}/embeddings";
+pub(super) const MODEL_INPUT: &str = "/v1/namespaces/{ns}/model-input";
 pub(super) const EMBEDDING: &str = "/v1/namespaces/{ns}/embeddings/{name}";
 pub(super) const EMBEDDING_COMPARE: &str = "/v1/namespaces/{ns}/embeddings/{name}/compare";
 pub(super) const STATS: &str = "/v1/namespaces/{ns}/stats";

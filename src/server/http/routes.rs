@@ -25,7 +25,7 @@ use elacsym_api::wire::{
     },
     namespace::compaction::{CompactionConfig, CompactionReply, CompactionUpdate, FlushReply},
     namespace::embeddings::{
-        Comparison, ComparisonRequest, EmbeddingChange, Embeddings, NewEmbedding,
+        Comparison, ComparisonRequest, EmbeddingChange, Embeddings, ModelInput, NewEmbedding,
     },
     namespace::metadata::{Metadata, Namespaces, SchemaReply},
     namespace::schema::SchemaUpdate,
@@ -242,6 +242,9 @@ fn table() -> Table {
         }
         POST EMBEDDING_COMPARE, InPath(Maintain), embeddings::compare, "compareEmbedding", "Compares an embedding with the primary one (extension)." {
             .body::<ComparisonRequest<'static>>().reply::<Comparison<'static>>(200)
+        }
+        GET MODEL_INPUT, InPath(Write), embeddings::model_input, "modelInput", "Returns the limits and the tokenizer of an embedding model (extension)." {
+            .query("model", &text()).reply::<ModelInput>(200)
         }
         GET STATS, InPath(Inspect), maintenance::stats, "stats", "Returns storage statistics (extension)." {
             .reply::<StatsReply>(200)

@@ -26,7 +26,7 @@ pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSet
 pub use environment::Environment;
 pub use fleet::FleetSettings;
 pub use load::{add_default_model, from_options, load, resolve};
-pub use models::{ModelApi, ModelSettings, PoolingMode};
+pub use models::{ModelApi, ModelSettings, PoolingMode, cache_folder};
 pub use sections::{
     AUTO, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings, CompactionSettings,
     ComputeSettings, FlushSettings, GcSettings, LogSettings, MaintenanceSettings, MetricsSettings,

@@ -3,7 +3,7 @@
 //! The entries are numbered from 0, so that every source can set their keys: `models.0.url`, `ELACSYM_MODELS__0__URL`.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use url::{Host, Url};
@@ -255,9 +255,8 @@ pub(super) fn set(
     })
 }
 
-/// Fills in the settings that default to variables.
-pub(super) fn complete(models: &mut [ModelSettings], environment: &[(OsString, OsString)]) {
-    read_keys(models, environment);
+/// Elacsym's part of the user's cache folder.
+pub fn cache_folder(environment: &[(OsString, OsString)]) -> Option<PathBuf> {
     let folder = |wanted: &str| {
         let variable = environment.iter().find(|(name, _)| name == wanted);
         variable
@@ -268,8 +267,14 @@ pub(super) fn complete(models: &mut [ModelSettings], environment: &[(OsString, O
         .or(folder("LOCALAPPDATA"))
         .map(Path::to_owned))
     .or(folder("HOME").map(|home| home.join(".cache")));
+    Some(cache?.join("elacsym"))
+}
+
+/// Fills in the settings that default to variables.
+pub(super) fn complete(models: &mut [ModelSettings], environment: &[(OsString, OsString)]) {
+    read_keys(models, environment);
     let download_dir =
-        cache.and_then(|cache| Some(cache.join("elacsym/models").to_str()?.to_owned()));
+        cache_folder(environment).and_then(|cache| Some(cache.join("models").to_str()?.to_owned()));
     for model in models
         .iter_mut()
         .filter(|model| model.api == ModelApi::Local)

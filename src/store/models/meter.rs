@@ -4,6 +4,7 @@ use std::fmt::Debug;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::input::UnreadTexts;
 use crate::error::{ErrorKind, Result};
 use crate::types::embedding::EmbeddingUsage;
 use crate::types::lock::Mutex;
@@ -49,6 +50,7 @@ pub struct ModelMeter {
     /// The key under which the request's calls wait for their turn.
     pub(super) queue: u64,
     embedding: Mutex<Option<EmbeddingUsage>>,
+    unread: Mutex<UnreadTexts>,
     n_reranked: Mutex<u64>,
     quota: Option<Box<dyn TokenQuota>>,
     balance: Mutex<Balance>,
@@ -69,6 +71,7 @@ impl ModelMeter {
         Self {
             queue: xxh3_64_with_seed(tenant.as_bytes(), is_query.into()),
             embedding: Mutex::default(),
+            unread: Mutex::default(),
             n_reranked: Mutex::default(),
             quota: None,
             balance: Mutex::default(),
@@ -134,6 +137,11 @@ impl ModelMeter {
         *self.embedding.lock()
     }
 
+    /// The embedded texts that were not read whole.
+    pub fn unread(&self) -> UnreadTexts {
+        *self.unread.lock()
+    }
+
     /// The number of documents that models have scored.
     pub fn n_reranked(&self) -> u64 {
         *self.n_reranked.lock()
@@ -144,6 +152,10 @@ impl ModelMeter {
         let usage = usage.get_or_insert_default();
         usage.tokens = usage.tokens.saturating_add(tokens);
         usage.elapsed_ms += elapsed_ms;
+    }
+
+    pub(super) fn add_unread(&self, unread: UnreadTexts) {
+        *self.unread.lock() += unread;
     }
 
     pub(super) fn add_reranked(&self, n_documents: usize) {

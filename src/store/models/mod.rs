@@ -10,6 +10,7 @@
 mod api;
 mod endpoint;
 mod failure;
+mod input;
 #[cfg(feature = "local-models")]
 mod local;
 mod meter;
@@ -25,6 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use self::endpoint::ModelEndpoint;
 pub use self::failure::refuses_input;
+pub use self::input::{InputGauge, InputLimits, TokenLimit, UnreadTexts};
 pub use self::meter::{ModelMeter, TokenEstimate, TokenQuota};
 pub use self::model::{Model, ModelContext, ModelState, PartialEmbedding};
 pub use self::texts::TextRole;

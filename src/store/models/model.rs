@@ -11,6 +11,7 @@ use tokio::sync::OnceCell;
 use super::api;
 use super::endpoint::{self, ModelEndpoint};
 use super::failure::{Failure, refuses_input};
+use super::input::{InputLimits, UnreadTexts};
 #[cfg(feature = "local-models")]
 use super::local::LocalModel;
 use super::meter::{ModelMeter, TokenEstimate};
@@ -167,6 +168,16 @@ impl Model {
         (self.settings.api == ModelApi::Local).then_some(state)
     }
 
+    /// The lengths at which documents are cut. Errors and cancel safety: as [`Self::load`].
+    #[boxed]
+    pub async fn input_limits(&self) -> Result<InputLimits> {
+        Ok(InputLimits {
+            prefix: self.settings.document_prefix.clone().unwrap_or_default(),
+            max_bytes: self.settings.max_text_bytes,
+            tokens: self.local().await?.and_then(LocalModel::token_limit),
+        })
+    }
+
     /// Estimates the tokens of texts as they would be sent.
     pub fn estimate(&self, texts: &[Arc<str>], role: TextRole) -> TokenEstimate {
         let tokens = texts.iter().map(|text| {
@@ -291,10 +302,14 @@ impl Model {
         let (api, n_texts) = (self.settings.api, batch.len());
         let n_estimated = batch.iter().map(|text| texts::n_tokens(text.len())).sum();
         let local = self.local().await?;
+        let mut unread = Vec::from_iter(batch.iter().map(|text| UnreadTexts {
+            n_cut: texts::is_full(&self.settings, text).into(),
+            n_unknown: 0,
+        }));
         let call = async {
             if let Some(local) = local {
                 return self
-                    .call_local(n_texts, local.embed(batch, role, dims))
+                    .call_local(n_texts, local.embed(batch, role, dims, &mut unread))
                     .await;
             }
             let request = api::embed_request(&self.settings, &batch, role, dims);
@@ -306,6 +321,7 @@ impl Model {
         };
         let (vectors, tokens) = meter.spend(n_estimated, call).await?;
         meter.add_embedding(tokens, 0);
+        unread.into_iter().for_each(|count| meter.add_unread(count));
         let tokens_total = &self.context.metrics.tokens_total;
         tokens_total
             .with_label_values(&[&self.settings.name])

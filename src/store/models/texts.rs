@@ -42,6 +42,11 @@ pub(super) fn parts<'a>(
     [prefix, &text[..text.floor_char_boundary(room)]]
 }
 
+/// Whether a text that [`parts`] has made leaves no room for another character, as one that was cut does.
+pub(super) fn is_full(settings: &ModelSettings, text: &str) -> bool {
+    (text.len() + char::MAX.len_utf8()) as u64 > settings.max_text_bytes
+}
+
 /// Divides texts of these sizes into calls. A text above the limit of a batch goes alone.
 pub(super) fn batches(
     settings: &ModelSettings,

@@ -102,6 +102,7 @@ fn rule(route: &Route) -> (Level, bool) {
             "NS/undelete" | "NS/undo" | "NS/snapshots/{name}/restore" | "NS/backups/{name}/restore",
         ) => (Admin, true),
         ("PUT" | "PATCH" | "DELETE", "NS/embeddings/{name}") => (Writer, true),
+        ("GET", "NS/model-input") => (Writer, true),
         ("POST", "NS/embeddings/{name}/compare") => (Admin, false),
         ("GET" | "POST", "NS/backups") | ("GET", "NS/backups/{name}/verify") => (Admin, false),
         ("GET", "/admin/namespaces/{ns}" | "/admin/namespaces/{ns}/stats") => (Admin, false),

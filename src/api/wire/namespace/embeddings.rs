@@ -1,12 +1,13 @@
 //! The embeddings of a namespace: their list, their changes, and the comparison of two.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::embed::check_dims;
 use crate::engine::EmbeddingStatus;
 use crate::error::Result;
 use crate::filter;
+use crate::models::{InputLimits, TokenLimit};
 use crate::query::comparison::{ComparedQuery, EmbeddingComparison};
 use crate::runtime::Meter;
 use crate::types::DocId;
@@ -236,6 +237,50 @@ impl<'a> From<&'a EmbeddingComparison> for Comparison<'a> {
             overlap: comparison.overlap,
             ndcg: comparison.ndcg.map(Sides::from),
             queries: queries.collect(),
+        }
+    }
+}
+
+/// The input that an embedding model reads. It cuts longer documents.
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ModelInput {
+    /// The text that precedes each document.
+    prefix: String,
+    /// Maximum bytes, with the prefix.
+    max_bytes: u64,
+    /// Maximum tokens of a local model, with the prefix and the special ones.
+    max_tokens: Option<usize>,
+    /// Whether a text is put in lower case before it is tokenized.
+    lowercase: bool,
+    /// The content of a local model's `tokenizer.json`.
+    tokenizer: Option<String>,
+}
+
+impl From<InputLimits> for ModelInput {
+    fn from(limits: InputLimits) -> Self {
+        let tokens = limits.tokens.as_ref();
+        Self {
+            max_bytes: limits.max_bytes,
+            max_tokens: tokens.map(|tokens| tokens.max_tokens),
+            lowercase: tokens.is_some_and(|tokens| tokens.is_lowercase),
+            tokenizer: tokens.map(|tokens| tokens.tokenizer.to_string()),
+            prefix: limits.prefix,
+        }
+    }
+}
+
+impl From<ModelInput> for InputLimits {
+    fn from(input: ModelInput) -> Self {
+        let tokens = input.max_tokens.zip(input.tokenizer);
+        Self {
+            prefix: input.prefix,
+            max_bytes: input.max_bytes,
+            tokens: tokens.map(|(max_tokens, tokenizer)| TokenLimit {
+                max_tokens,
+                is_lowercase: input.lowercase,
+                tokenizer: tokenizer.into(),
+            }),
         }
     }
 }

@@ -96,6 +96,11 @@ impl BulkLoad {
         Ok(())
     }
 
+    /// The notes on the texts that a model has not read whole.
+    pub fn model_notes(&self) -> Vec<String> {
+        self.paid_vectors.unread.lock().notes()
+    }
+
     /// Commits all buffered batches. Errors and cancellation: as [`Self::write`].
     #[boxed]
     pub async fn flush(&mut self) -> Result<()> {

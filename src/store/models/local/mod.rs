@@ -1,11 +1,12 @@
 //! Models that run in this process, from ONNX files.
 //!
 //! Owns: the download, the loaded model and its threads. Must not know: batches, prefixes, meters. Read `LocalModel::load` first.
-//! `hub.rs` downloads, `layout.rs` reads a folder's settings, and `network.rs` computes.
+//! `hub.rs` downloads, `layout.rs` reads a folder's settings, `vocabulary.rs` tokenizes, and `network.rs` computes.
 
 mod hub;
 mod layout;
 mod network;
+mod vocabulary;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +15,9 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use self::layout::Layout;
 use self::network::Network;
+pub(super) use self::vocabulary::Vocabulary;
 use super::failure::Failure;
+use super::input::{TokenLimit, UnreadTexts};
 use super::texts::TextRole;
 use crate::config::ModelSettings;
 use crate::error::Error;
@@ -63,18 +66,30 @@ impl LocalModel {
         })
     }
 
-    /// Returns the vector of each text, and the tokens of all.
+    pub(super) fn token_limit(&self) -> Option<TokenLimit> {
+        Some(self.network.limit.clone())
+    }
+
+    /// Returns the vector of each text, and the tokens of all. Sets the count of each text that it does not read whole.
     pub(super) async fn embed(
         &self,
         texts: Vec<String>,
         role: TextRole,
         dims: u32,
+        unread: &mut [UnreadTexts],
     ) -> Result<(Vec<Vec<f32>>, u64), Failure> {
         let embed = move |network: &Network, text: &str| network.embed(text, dims as usize);
         let results = self.run_each(texts, role, embed).await?;
-        let n_tokens = results.iter().map(|(_, n_tokens)| *n_tokens as u64).sum();
+        for (unread, (.., found)) in unread.iter_mut().zip(&results) {
+            unread.n_cut = unread.n_cut.max(found.n_cut);
+            unread.n_unknown = found.n_unknown;
+        }
+        let n_tokens = results
+            .iter()
+            .map(|(_, n_tokens, _)| *n_tokens as u64)
+            .sum();
         Ok((
-            results.into_iter().map(|(vector, _)| vector).collect(),
+            results.into_iter().map(|(vector, ..)| vector).collect(),
             n_tokens,
         ))
     }

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use rten::{ModelOptions, NodeId, RunOptions, ThreadPool};
 use rten_tensor::prelude::{AsView, Layout as _};
 use rten_tensor::{NdTensor, Tensor};
-use tokenizers::{Encoding, Tokenizer, TruncationParams};
+use tokenizers::Encoding;
 
 use super::layout::Layout;
+use super::vocabulary::Vocabulary;
 use crate::config::PoolingMode;
+use crate::models::input::{TokenLimit, UnreadTexts};
 
 /// Outputs by their usual names, the most finished first.
 const OUTPUTS: [&str; 4] = [
@@ -37,12 +39,12 @@ enum Input {
 
 /// A tokenizer and its graph.
 pub(super) struct Network {
-    tokenizer: Tokenizer,
+    pub(super) limit: TokenLimit,
+    vocabulary: Vocabulary,
     graph: rten::Model,
     inputs: Vec<(NodeId, Input)>,
     output: NodeId,
     pooling: PoolingMode,
-    is_lowercase: bool,
     is_normalized: bool,
     /// Whether the graph leaves a vector for each token.
     pub(super) needs_pooling: bool,
@@ -67,18 +69,26 @@ impl Network {
                 .filter(|id| graph.output_ids().contains(id))
         };
         let output = OUTPUTS.into_iter().find_map(named_output);
+        let tokenizer = std::fs::read_to_string(&layout.tokenizer);
+        let limit = TokenLimit {
+            max_tokens: layout.max_tokens.max(MAX_TOKENS_MIN),
+            is_lowercase: layout.is_lowercase,
+            tokenizer: tokenizer
+                .map_err(|error| format!("cannot read `tokenizer.json`: {error}"))?
+                .into(),
+        };
         let mut network = Self {
-            tokenizer: load_tokenizer(layout)?,
+            vocabulary: Vocabulary::truncating(&limit)?,
+            limit,
             inputs: inputs_of(&graph)?,
             output: (output.or(graph.output_ids().first().copied()))
                 .ok_or("its graph has no output")?,
             pooling: layout.pooling,
-            is_lowercase: layout.is_lowercase,
             is_normalized: layout.is_normalized,
             needs_pooling: false,
             graph,
         };
-        let sample = network.run(&network.tokenize("a", None)?)?;
+        let sample = network.run(&network.vocabulary.tokenize("a", None)?)?;
         network.needs_pooling = matches!(sample.shape(), [_, _, _]);
         match (sample.shape(), dims as usize, &layout.extra_module) {
             ([1, 1], 0, _) => Ok(network),
@@ -95,9 +105,13 @@ impl Network {
         }
     }
 
-    /// Returns the first `dims` dimensions of a text's vector, and the number of its tokens.
-    pub(super) fn embed(&self, text: &str, dims: usize) -> Result<(Vec<f32>, usize), String> {
-        let tokens = self.tokenize(text, None)?;
+    /// Returns the first `dims` dimensions of a text's vector, the number of its tokens, and its count if it was not read whole.
+    pub(super) fn embed(
+        &self,
+        text: &str,
+        dims: usize,
+    ) -> Result<(Vec<f32>, usize, UnreadTexts), String> {
+        let tokens = self.vocabulary.tokenize(text, None)?;
         let output = self.run(&tokens)?;
         let width = output.shape().last().copied().unwrap_or(0).max(1);
         let mut vector = pool(&output.to_vec(), width, self.pooling);
@@ -109,29 +123,18 @@ impl Network {
         if self.is_normalized && norm > 0.0 {
             vector.iter_mut().for_each(|x| *x /= norm);
         }
-        Ok((vector, tokens.len()))
+        Ok((vector, tokens.len(), self.vocabulary.check(text, &tokens)))
     }
 
     /// Returns the relevance of a document. The sigmoid keeps it above the 0 of rows without a text.
     pub(super) fn score(&self, query: &str, document: &str) -> Result<f64, String> {
-        match self.run(&self.tokenize(query, Some(document))?)?.to_vec()[..] {
+        match self
+            .run(&self.vocabulary.tokenize(query, Some(document))?)?
+            .to_vec()[..]
+        {
             [logit] if logit.is_finite() => Ok(1.0 / (1.0 + f64::from(-logit).exp())),
             _ => Err("expected one finite score".to_owned()),
         }
-    }
-
-    fn tokenize(&self, first: &str, second: Option<&str>) -> Result<Encoding, String> {
-        let clean = |text: &str| match self.is_lowercase {
-            true => text.trim().to_lowercase(),
-            false => text.trim().to_owned(),
-        };
-        let tokens = match second {
-            None => self.tokenizer.encode_fast(clean(first), true),
-            Some(second) => self
-                .tokenizer
-                .encode_fast((clean(first), clean(second)), true),
-        };
-        tokens.map_err(|error| format!("cannot tokenize a text: {error}"))
     }
 
     fn run(&self, tokens: &Encoding) -> Result<Tensor<f32>, String> {
@@ -161,21 +164,6 @@ impl Network {
             .try_into()
             .map_err(|_| "expected an output of 32-bit floats".to_owned())
     }
-}
-
-fn load_tokenizer(layout: &Layout) -> Result<Tokenizer, String> {
-    let invalid = |error| format!("cannot read `tokenizer.json`: {error}");
-    let mut tokenizer = Tokenizer::from_file(&layout.tokenizer).map_err(invalid)?;
-    // The file has the padding and the limit of the model's training.
-    let truncation = TruncationParams {
-        max_length: layout.max_tokens.max(MAX_TOKENS_MIN),
-        ..TruncationParams::default()
-    };
-    tokenizer
-        .with_padding(None)
-        .with_truncation(Some(truncation))
-        .map_err(invalid)?;
-    Ok(tokenizer)
 }
 
 fn inputs_of(graph: &rten::Model) -> Result<Vec<(NodeId, Input)>, String> {
