@@ -47,6 +47,10 @@
 #[doc(hidden)]
 pub mod access;
 #[doc(hidden)]
+pub mod chunks;
+#[doc(hidden)]
+pub mod documents;
+#[doc(hidden)]
 pub mod files;
 pub mod import;
 mod service;

@@ -12,6 +12,6 @@ pub mod observability;
 pub use elacsym_api::{access, files, tenancy};
 #[doc(hidden)]
 pub use elacsym_engine::{
-    background, config, db, engine, error, filter, fleet, format, index, lsm, manifest, query,
-    rows, runtime, segment, store, telemetry, text, types, vector, wal,
+    background, config, db, engine, error, filter, fleet, format, index, lsm, manifest, models,
+    query, rows, runtime, segment, store, telemetry, text, types, vector, wal,
 };

@@ -5,17 +5,23 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
+#[cfg(feature = "documents")]
+mod documents;
 mod files;
+mod folders;
 mod lines;
 mod locations;
 mod options;
 mod relevance;
 mod round_trips;
+#[cfg(feature = "documents")]
+mod samples;
 mod sources;
 mod tables;
 mod texts;
 #[cfg(unix)]
 mod walks;
+mod watch;
 
 fn run(dir: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
@@ -122,7 +128,7 @@ fn import_accepts_folders_and_globs_and_reports_invalid_inputs() {
     for (name, text) in [
         ("a.csv", "id;name\n1;fishing boats at sea\n"),
         ("b.csv", "id,name\n2,a pink sky at sea\n"),
-        ("notes.md", "# no data"),
+        ("notes.bin", "no data"),
     ] {
         std::fs::write(dir.join("data").join(name), text).expect("written");
     }
@@ -148,7 +154,7 @@ fn import_accepts_folders_and_globs_and_reports_invalid_inputs() {
             &["import", "missing.csv", "-n", "x"][..],
             "no files match `missing.csv`",
         ),
-        (&["import", "data/notes.md", "-n", "x"], "pass --format"),
+        (&["import", "data/notes.bin", "-n", "x"], "pass --format"),
         (
             &["import", "data/a.csv", "-n", "x", "--id", "sku"],
             "no column `sku`",

@@ -167,3 +167,34 @@ def test_foreign_oversized_and_malformed_requests_are_refused(processes, demo):
     assert " INFO rmcp" not in demo.log()
     assert Node(processes, "--set=server.mcp=off").mcp(LIST_TOOLS)[0] == 404
     assert "was not found" in processes.run([BINARY, "mcp", "--storage-url", "mistyped"], status=1)
+
+
+def test_folder_is_imported_followed_and_answers_with_the_best_chunks_of_each_file(tmp_path):
+    folder = tmp_path / "My notes"
+    folder.mkdir()
+    (folder / "sea.md").write_text("".join(f"## Day {day}\n\nIt rains. The boats stay in.\n\n" for day in range(5)))
+
+    async def wait_for(client, query):
+        async with asyncio.timeout(120):
+            while True:
+                result = await client.call_tool("search", {"namespace": "My-notes", "query": query})
+                is_importing = "still being imported" in result.content[-1].text
+                assert is_importing or not result.is_error, result.content
+                if not is_importing and result.structured_content["documents"]:
+                    return result.structured_content["documents"]
+                await asyncio.sleep(0.2)
+
+    async def run():
+        arguments = ["mcp", str(folder), "--no-embed", "--", "--exclude", "draft*"]
+        way = StdioServerParameters(command=BINARY, args=arguments, env={"XDG_CACHE_HOME": str(tmp_path / "cache")})
+        async with Client(way, read_timeout_seconds=60) as client:
+            chunks = await wait_for(client, "boat")
+            assert [chunk["source"] for chunk in chunks] == [str(folder.resolve() / "sea.md")] * 3
+            assert [text.strip() for text in chunks[0]["highlights"]] == ["The boats stay in."]
+            assert chunks[0]["line"] % 4 == 1 and "digest" not in chunks[0]
+            for name in ("draft.md", "hills.md"):
+                (folder / name).write_text("A walk.")
+            assert [chunk["title"] for chunk in await wait_for(client, "walk")] == ["hills"]
+
+    asyncio.run(run())
+    assert len(list((tmp_path / "cache/elacsym/folders").iterdir())) == 1

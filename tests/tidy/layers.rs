@@ -47,6 +47,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("tests",            ""),
     // Service. `files` needs `format` to import segment files. `wire` needs `runtime` for the memory meter, and `text` for highlights.
     ("files",            "BASE rows format"),
+    ("chunks",           "BASE rows models"),
+    ("documents",        "BASE files chunks"),
     ("access",           "BASE config runtime store filter format fleet"),
     ("tenancy",          "BASE config runtime store query format engine access"),
     ("wire",             "BASE config runtime models text filter query format fleet engine files access tenancy"),
@@ -54,12 +56,12 @@ const LAYERS: &[(&str, &str)] = &[
     ("service",          "BASE ENGINE config telemetry runtime models query format fleet access tenancy wire import"),
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
-    ("mcp",              "BASE config telemetry tenancy wire service"),
+    ("mcp",              "BASE config telemetry chunks tenancy wire service"),
     ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service mcp"),
     ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service http"),
     ("cli",              "CORE IO STORAGE ENGINE API observability mcp http grpc"),
     // Python
-    ("binding",          "BASE config runtime query engine files tenancy wire import service observability http cli"),
+    ("binding",          "BASE config runtime models query engine files chunks documents tenancy wire import service observability http cli"),
 ];
 
 /// Abbreviations for sets of modules in [`LAYERS`].
@@ -70,7 +72,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("IO",      "config telemetry runtime store models"),
     ("STORAGE", "wal manifest segment"),
     ("ENGINE",  "engine background node db"),
-    ("API",     "files access tenancy wire import service"),
+    ("API",     "files chunks documents access tenancy wire import service"),
 ];
 
 /// The first segments of paths that start at the root of one of our crates.

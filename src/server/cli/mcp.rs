@@ -1,4 +1,4 @@
-//! `elacsym mcp`: the Model Context Protocol on standard input and output, for a bucket or a server.
+//! `elacsym mcp`: the Model Context Protocol on standard input and output, for a bucket, a server or a folder.
 
 use rmcp::model::{
     CacheScope, CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock,
@@ -9,28 +9,51 @@ use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::client::{Client, ServerClient, TargetArgs, with_client};
+use super::client::{Client, ServerClient, with_client};
+use super::mcp_args::McpArgs;
+use super::mcp_folder::Folder;
 use super::startup;
 use crate::config::McpMode;
 use crate::error::{Error, Result};
 use crate::mcp::{ToolServer, server_info};
 
 /// Serves until the input ends.
-pub(super) fn mcp(target: &TargetArgs) -> Result<()> {
+pub(super) fn mcp(args: &McpArgs) -> Result<()> {
+    let mut target = args.target.clone();
+    let folder = args
+        .folder
+        .as_deref()
+        .map(|path| Folder::new(path, args, &mut target));
+    let folder = folder.transpose()?;
     // Clients start this command in a folder of their choice, where a relative path would become a new, empty store.
     if let Some(settings) = target
         .bucket_settings()?
-        .filter(|settings| settings.server.mcp != McpMode::ReadWrite)
+        .filter(|settings| settings.server.mcp != McpMode::ReadWrite && folder.is_none())
     {
         startup::runtime()?.block_on(startup::check_store_exists(&settings.storage.url))?;
     }
-    with_client(target, async |client| match client {
-        Client::Bucket(bucket) => serve(ToolServer::new(bucket.caller().await?)).await,
-        Client::Server(server) => serve(Relay(server.clone())).await,
+    with_client(&target, async |client| match client {
+        Client::Bucket(bucket) => {
+            offer(
+                ToolServer::new(bucket.caller().await?),
+                client,
+                folder.as_ref(),
+            )
+            .await
+        }
+        Client::Server(server) => offer(Relay(server.clone()), client, folder.as_ref()).await,
     })
 }
 
-async fn serve(handler: impl ServerHandler) -> Result<()> {
+async fn offer(tools: impl ServerHandler, client: &Client, folder: Option<&Folder>) -> Result<()> {
+    match folder {
+        Some(folder) => serve(folder.tools(tools), folder.follow(client)).await,
+        None => serve(tools, std::future::pending()).await,
+    }
+}
+
+/// `work` begins after the handshake, which it must not hold up.
+async fn serve(handler: impl ServerHandler, work: impl Future<Output = ()> + Send) -> Result<()> {
     let connection = match handler.serve(rmcp::transport::stdio()).await {
         Ok(connection) => connection,
         Err(ServerInitializeError::ConnectionClosed(_)) => return Ok(()),
@@ -40,7 +63,10 @@ async fn serve(handler: impl ServerHandler) -> Result<()> {
             );
         }
     };
-    let end = connection.waiting().await;
+    let end = tokio::select! {
+        end = connection.waiting() => end,
+        () = work => return Ok(()),
+    };
     end.map(drop)
         .map_err(|error| Error::internal("the MCP connection failed").with_source(error))
 }

@@ -9,10 +9,12 @@ mod output;
 mod admin;
 mod aliases;
 mod arguments;
+mod child;
 mod client;
 mod demo;
 mod doctor;
 mod evaluate;
+mod excerpts;
 mod export;
 mod fsck;
 mod gc;
@@ -22,6 +24,9 @@ mod import;
 mod inspect;
 #[cfg(feature = "mcp")]
 mod mcp;
+mod mcp_args;
+#[cfg(feature = "mcp")]
+mod mcp_folder;
 mod namespaces;
 mod query;
 #[cfg(test)]
@@ -41,6 +46,8 @@ use crate::config::{self, Settings};
 use crate::error::{Code, Error, Result};
 
 #[doc(hidden)]
+pub use self::child::{READ_COMMAND, set_program};
+#[doc(hidden)]
 pub use elacsym_api::EmbeddedService;
 
 /// A search engine whose only shared state is an object store.
@@ -58,13 +65,13 @@ struct Cli {
 enum Command {
     /// Serve the HTTP and gRPC APIs over a bucket or a local directory
     Serve(serve_args::ServeArgs),
-    /// Offer a server or a bucket to an assistant, by MCP on standard input and output
-    Mcp(client::TargetArgs),
-    /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs, Markdown, text
+    /// Offer a server, a bucket or a folder of documents to an assistant, by MCP on standard input and output
+    Mcp(mcp_args::McpArgs),
+    /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs, and documents such as PDF, Word, HTML, Markdown and source code
     Import(Box<import::ImportArgs>),
     /// Export a namespace to a file: NDJSON, CSV or Parquet
     Export(export::ExportArgs),
-    /// Search a namespace and print one line of JSON per row
+    /// Search a namespace, and print its rows as JSON or excerpts of its files
     Query(query::QueryArgs),
     /// Measure how well searches answer judged questions: nDCG, recall and MRR
     Evaluate(evaluate::EvaluateArgs),
@@ -92,6 +99,8 @@ enum Command {
     Doctor(SettingsArgs),
     /// Check whether the configured server is ready; exits with 0 if so
     Health(SettingsArgs),
+    #[command(name = READ_COMMAND, hide = true)]
+    ReadDocument(child::ChildArgs),
 }
 
 /// Sources of settings, by precedence: defaults < file < environment `ELACSYM_SECTION__KEY` < flags.
@@ -198,10 +207,11 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
             .load()
             .and_then(|settings| serve::serve(settings, args.demo())),
         #[cfg(feature = "mcp")]
-        Command::Mcp(target) => mcp::mcp(target),
+        Command::Mcp(args) => mcp::mcp(args),
         #[cfg(not(feature = "mcp"))]
         Command::Mcp(_) => Err(missing_feature_error("MCP", "mcp")),
         Command::Import(args) => import::import(args),
+        Command::ReadDocument(args) => child::run(args),
         Command::Export(args) => export::export(args),
         Command::Query(args) => query::query(args),
         Command::Evaluate(args) => evaluate::evaluate(args),

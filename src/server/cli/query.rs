@@ -1,9 +1,13 @@
 //! `elacsym query`: searches a namespace from a terminal.
 
-use clap::Args;
+use std::io::IsTerminal;
+
+use clap::{Args, ValueEnum};
+use elacsym_api::chunks::row::{self, HIGHLIGHTS, SHOWN_PER_FILE, SOURCE};
 use serde_json::{Value, json};
 
 use super::client::{Client, NamespaceCall, TargetArgs, with_client};
+use super::excerpts;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
@@ -32,16 +36,34 @@ pub(super) struct QueryArgs {
     /// Search this namespace too; may be repeated
     #[arg(long, value_name = "NAMESPACE")]
     also: Vec<String>,
+    /// Maximum chunks of each file [default: 3 as text]
+    #[arg(long, value_name = "N", conflicts_with = "one_per", value_parser = clap::value_parser!(u32).range(1..))]
+    per_file: Option<u32>,
+    /// Form of the results: json, or text for excerpts of chunks by file [default: text for a search of files in a terminal, and otherwise json]
+    #[arg(long, short, value_name = "FORM")]
+    output: Option<Output>,
 }
 
-/// Runs `query`: prints each row as a line of JSON. Errors: the server's error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Output {
+    Json,
+    Text,
+}
+
+/// Runs `query`: prints each row as a line of JSON, or excerpts of chunks. Errors: the server's error.
 pub(super) fn query(args: &QueryArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
-    let response = with_client(&args.target, async |client| {
-        search(client, &name, args).await
+    let (response, excerpted_attribute) = with_client(&args.target, async |client| {
+        let schema = client.call_namespace(&name, NamespaceCall::Schema).await?;
+        let excerpted_attribute = excerpted_attribute(&name, &schema, args)?;
+        let response = search(client, &name, &schema, excerpted_attribute.is_some(), args).await?;
+        Ok((response, excerpted_attribute.map(str::to_owned)))
     })?;
-    for row in response["rows"].as_array().into_iter().flatten() {
-        println!("{row}");
+    let rows = response["rows"].as_array().map_or(&[][..], Vec::as_slice);
+    match excerpted_attribute {
+        Some(_) if rows.is_empty() => eprintln!("elacsym: nothing was found"),
+        Some(attribute) => println!("{}", excerpts::render(rows, &attribute)),
+        None => rows.iter().for_each(|row| println!("{row}")),
     }
     if response["performance"]["embedding_incomplete"] == true {
         eprintln!(
@@ -69,10 +91,45 @@ fn attributes(schema: &Value) -> impl Iterator<Item = (&String, &Value)> {
     schema.as_object().into_iter().flatten()
 }
 
-async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Result<Value> {
-    let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
+/// The attribute with the text, if the namespace holds the chunks of documents.
+fn chunk_text(schema: &Value) -> Option<&str> {
+    let searchable =
+        attributes(schema).filter(|(_, options)| !options["full_text_search"].is_null());
+    row::text_attribute(
+        |name| !schema[name].is_null(),
+        searchable.map(|(name, _)| name.as_str()),
+    )
+}
+
+/// The attribute to print excerpts of; `None` for JSON. Errors: `InvalidRequest` if they are wanted, and there are none.
+fn excerpted_attribute<'a>(
+    name: &NamespaceName,
+    schema: &'a Value,
+    args: &QueryArgs,
+) -> Result<Option<&'a str>> {
+    match args.output {
+        Some(Output::Text) => chunk_text(schema).map(Some).ok_or_else(|| {
+            Error::invalid(format!(
+                "--output text: `{name}` has no chunks of documents: import a folder of them"
+            ))
+        }),
+        Some(Output::Json) => Ok(None),
+        None => {
+            Ok(chunk_text(schema)
+                .filter(|_| args.text.is_some() && std::io::stdout().is_terminal()))
+        }
+    }
+}
+
+async fn search(
+    client: &Client,
+    name: &NamespaceName,
+    schema: &Value,
+    is_text: bool,
+    args: &QueryArgs,
+) -> Result<Value> {
     let shown =
-        attributes(&schema).filter(|(name, options)| options["ann"].is_null() && *name != "id");
+        attributes(schema).filter(|(name, options)| options["ann"].is_null() && *name != "id");
     let shown: Vec<_> = shown.map(|(name, _)| name).collect();
     let mut body =
         json!({"limit": args.limit, "include_attributes": shown, "filters": args.filter});
@@ -83,16 +140,21 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
         }
         (None, None) => body["rank_by"] = json!(["id", "asc"]),
         (None, Some(text)) => {
-            body["search"] = search_options(name, &schema)?;
+            body["search"] = search_options(name, schema)?;
             body["search"]["query"] = text.as_str().into();
             if let Some(weight) = args.semantic {
                 body["search"]["semantic"] = weight.into();
             }
+            if let Some(attribute) = chunk_text(schema).filter(|_| schema[HIGHLIGHTS].is_null()) {
+                body["compute_attributes"] =
+                    json!({HIGHLIGHTS: ["Highlight", attribute, {"include_offsets": "utf-8"}]});
+            }
         }
     }
-    if let Some(attribute) = &args.one_per {
-        body["limit"] =
-            json!({"total": args.limit, "per": {"attributes": [attribute], "limit": 1}});
+    let per_file = args.per_file.or(is_text.then_some(SHOWN_PER_FILE));
+    let groups = args.one_per.as_deref().map(|attribute| (attribute, 1));
+    if let Some((attribute, limit)) = groups.or(per_file.map(|limit| (SOURCE, limit))) {
+        body["limit"] = json!({"total": args.limit, "per": {"attributes": [attribute], "limit": limit.min(args.limit)}});
     }
     if !args.also.is_empty() {
         body["namespaces"] = json!(args.also);

@@ -114,7 +114,7 @@ fn section(command: &Command, path: &str, shared_options: &[SharedOptions]) -> S
 fn sections(parent: &Command, prefix: &str, shared_options: &[SharedOptions]) -> String {
     let commands = parent
         .get_subcommands()
-        .filter(|command| command.get_name() != "help");
+        .filter(|command| command.get_name() != "help" && !command.is_hide_set());
     commands
         .map(|command| {
             section(

@@ -1,5 +1,6 @@
 //! The tools that read.
 
+use elacsym_api::chunks::row::{self, BOOKKEEPING, HIGHLIGHTS, SHOWN_PER_FILE, SOURCE};
 use elacsym_api::wire::namespace::metadata::{list_view, parse_list};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::body::parse_query;
@@ -23,6 +24,9 @@ const NAMES_PER_PAGE: &str = "200";
 /// The length of texts in a list of results, and in documents that were asked for by id.
 const PREVIEW_CHARS: usize = 600;
 const DOCUMENT_CHARS: usize = 32_000;
+/// The length of a chunk of a file, and the number of its sentences that are repeated as highlights.
+const CHUNK_CHARS: usize = 1_200;
+const HIGHLIGHTS_MAX: usize = 2;
 /// In place of `total`, which would count every document: each is near the query to some degree.
 const RANKED_BY_MEANING: &str = "these are the nearest documents by meaning, which may be unrelated, and facets count unrelated ones too; \
                                  to count those that have the words, search with `semantic` 0";
@@ -85,7 +89,7 @@ pub(super) async fn describe_namespace(
 }
 
 /// Searches documents by keywords, with typos corrected, or by keywords and meaning if their texts are embedded; best first. Without a query, lists those that match the filter. Long texts
-/// are cut; get_documents returns more of them.
+/// are cut; get_documents returns more of them. Chunks of files come with their `source`, `page` or `line`, and `highlights`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Search {
@@ -104,6 +108,8 @@ pub(super) struct Search {
     other_namespaces: Vec<String>,
     /// Returns only the best document for each value of this attribute, such as the best chunk of each file.
     one_per: Option<String>,
+    /// For chunks of files: the most that one file may have. Defaults to 3.
+    per_file: Option<u32>,
     /// Prefers documents that differ from each other, if texts are embedded: 0 to 1, such as 0.3.
     diversity: Option<f64>,
     /// Prefers recent documents by this datetime attribute.
@@ -144,6 +150,7 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
     let may_use_meaning = arguments.query.is_some() && sort_by.is_none() && schema.has_embeddings();
     let uses_meaning = may_use_meaning && arguments.semantic != Some(0.0);
     let lacks_words = arguments.query.is_some() && !uses_meaning && !has_searchable(&schema);
+    let chunk_text = chunk_text(&schema).filter(|_| arguments.query.is_some() && sort_by.is_none());
     let search = match arguments.query {
         Some(query) if may_use_meaning => json!({"query": query, "semantic": semantic}),
         query => query.into(),
@@ -177,15 +184,30 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
         body["rescore_by"] = json!(["Sum", [["Relevance"], ["Product", weight, recency]]]);
     }
     let mut attributes = arguments.attributes;
-    if let Some(attribute) = arguments.one_per {
-        body["limit"] = json!({"total": limit, "per": {"attributes": [attribute], "limit": 1}});
+    let per_file = arguments.per_file.or(chunk_text.map(|_| SHOWN_PER_FILE));
+    let groups = arguments.one_per.map(|attribute| (attribute, 1));
+    if let Some((attribute, n_rows)) =
+        groups.or(per_file.map(|n_rows| (SOURCE.to_owned(), n_rows as usize)))
+    {
+        body["limit"] =
+            json!({"total": limit, "per": {"attributes": [attribute], "limit": n_rows.min(limit)}});
         attributes.extend(
             (!attributes.is_empty() && !attributes.contains(&attribute)).then_some(attribute),
         );
     }
+    let are_chunks = chunk_text.is_some() && attributes.is_empty();
+    if let Some(text) = chunk_text.filter(|_| are_chunks) {
+        body["compute_attributes"] =
+            json!({HIGHLIGHTS: ["Highlight", text, {"fragment_limit": HIGHLIGHTS_MAX}]});
+    }
     select_attributes(&mut body, &schema, attributes)?;
     let mut response = query(&tenant, &body).await?;
-    let mut result = json!({"documents": take_documents(&mut response)});
+    let mut documents = take_documents(&mut response);
+    documents
+        .iter_mut()
+        .filter(|_| are_chunks)
+        .for_each(present_chunk);
+    let mut result = json!({"documents": documents});
     if uses_meaning || has_examples {
         result["note"] = RANKED_BY_MEANING.into();
     } else {
@@ -195,7 +217,41 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
         result["note"] = NOTHING_SEARCHABLE.into();
     }
     add_remarks(&mut result, &response);
-    fit(&result, "documents", PREVIEW_CHARS)
+    fit(
+        &result,
+        "documents",
+        if are_chunks {
+            CHUNK_CHARS
+        } else {
+            PREVIEW_CHARS
+        },
+    )
+}
+
+/// The attribute with the text, if the namespace holds the chunks of files.
+fn chunk_text(schema: &NamespaceSchema) -> Option<&str> {
+    let searchable = schema
+        .attributes
+        .iter()
+        .filter(|(_, attribute)| attribute.full_text.is_some());
+    let text = row::text_attribute(
+        |name| schema.get(name).is_some(),
+        searchable.map(|(name, _)| name.as_str()),
+    );
+    text.filter(|_| schema.get(HIGHLIGHTS).is_none())
+}
+
+/// Leaves of a chunk what a reader needs.
+fn present_chunk(document: &mut Json) {
+    let fragments = document[HIGHLIGHTS].as_array().into_iter().flatten();
+    document[HIGHLIGHTS] = fragments.map(|fragment| fragment["text"].clone()).collect();
+    if let Some(fields) = document.as_object_mut() {
+        fields.retain(|name, value| {
+            !value.is_null()
+                && name != row::DEFINED_WORDS
+                && (name == row::ROOT || !BOOKKEEPING.contains(&name.as_str()))
+        });
+    }
 }
 
 fn nearest_to_rows(schema: &NamespaceSchema, ids: &[Id]) -> Result<Json> {

@@ -12,6 +12,8 @@ use crate::models::mock::{KEY, Provider};
 
 /// The options that every command has.
 const OTHER_OPTIONS: &str = "--namespace --url --ca-cert --client-cert --client-key --api-key --storage-url --config --set --help --version";
+/// The options that `watch.rs` tries.
+const FOLLOWING_OPTIONS: &str = "--watch --git";
 
 /// The arguments of a first import of each kind.
 const TEXT: &str = "notes --embed text";
@@ -25,11 +27,16 @@ const EFFECTS: &[(&str, &[&str], &str)] = &[
     ("--chunk-size 10", &[TEXT], r#""chunk":1"#),
     ("--chunk-size 20 --chunk-overlap 10", &[TEXT], r#""text":"three four five six"#),
     ("--prune", &[TEXT], "0 removed"),
+    ("--prune-excluded", &[TEXT], "0 removed"),
     ("--moved", &[TEXT], "1 new"),
+    ("--include b.md", &[TEXT], "--include does not name: notes/a.md"),
+    ("--no-ignore", &[TEXT], "1 new"),
+    ("--convert md=wc", &[TEXT], r#"notes/a.md","text_digest""#),
+    ("--read-timeout 9", &[TEXT], "1 new"),
     ("--id k", &[TABLE, JSON], "--map id="),
     ("--vector v", &[TABLE, JSON], r#""vector":[1.0,2.0]"#),
     ("--map k=key", &[TABLE, JSON], r#""key":"x""#),
-    ("--exclude t", &[TABLE, JSON], "no column `t`"),
+    ("--exclude t", &[TEXT, TABLE, JSON], "no column `t`"),
     ("--number-rows", &[TABLE, JSON], "1 rows"),
     ("--json-column j", &[TABLE, JSON], r#""j":{"a":true}"#),
     ("--long-text unfilter", &[TABLE, JSON], "1 rows"),
@@ -117,7 +124,7 @@ fn every_option_is_tried() {
         .map(|effect| effect.0)
         .chain(COMMON_EFFECTS.iter().map(|effect| effect.0));
     let tried = effects
-        .chain([OTHER_OPTIONS, "--embed --model"])
+        .chain([OTHER_OPTIONS, FOLLOWING_OPTIONS, "--embed --model"])
         .flat_map(str::split_whitespace);
     assert_eq!(options, tried.filter(is_option).collect());
 }
@@ -138,6 +145,12 @@ async fn option_has_its_effect_or_is_refused_for_every_kind_of_file() {
             let arguments = format!("{kind} {options}");
             let printed = outcome(dir.path(), &format!("n{number}-{position}"), &arguments);
             let is_refused = printed.contains("applies only to");
+            // For documents it is a pattern, which `folders.rs` tries.
+            let part = if (kind, options) == (TEXT, "--exclude t") {
+                "1 new"
+            } else {
+                part
+            };
             let is_as_expected = if kinds.contains(&kind) {
                 !is_refused && printed.contains(part)
             } else {
@@ -322,6 +335,7 @@ fn each_file_of_a_folder_keeps_its_encoding_and_a_guess_is_told() {
             .1
             .contains("(--encoding, such as")
     );
+    let texts = encoded_folder("txt");
     let (is_done, printed) = import_in(texts.path(), ".", "n --encoding gbk");
     assert!(
         is_done && printed.contains("`n/b.txt` was read as UTF-8"),

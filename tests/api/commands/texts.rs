@@ -10,13 +10,13 @@ use crate::models::mock::{KEY, Provider};
 const FIRST: &str = "Boats leave the harbour at dawn.";
 const SECOND: &str = "They return with herring by night.";
 
-fn write(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) {
+pub(super) fn write(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) {
     let path = dir.join(name);
     std::fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
     std::fs::write(path, bytes).expect("written");
 }
 
-fn lines(output: &str) -> Vec<Value> {
+pub(super) fn lines(output: &str) -> Vec<Value> {
     output
         .lines()
         .map(|line| serde_json::from_str(line).expect("JSON"))
@@ -35,7 +35,7 @@ fn chunks(dir: &Path) -> Value {
 }
 
 /// Gives the commands in a folder the provider's model, under the name of the default one.
-fn configure(dir: &Path, provider: &Provider) {
+pub(super) fn configure(dir: &Path, provider: &Provider) {
     let entry = format!(
         "name = \"local/all-MiniLM-L6-v2\"\nurl = \"{}/v1\"\napi_key = \"{KEY}\"\ndims = 8",
         provider.url

@@ -24,12 +24,12 @@ use super::mock::serve;
 use super::{nearest, numbers, rows, schema};
 use crate::rig::{QUERY, Rig, WRITE, assert_includes};
 
-const NAME: &str = "maker/tiny";
+pub(super) const NAME: &str = "maker/tiny";
 const WORDS: [&str; 4] = ["[UNK]", "boat", "sea", "hill"];
 /// The vector of each word.
-const TABLE: [f32; 8] = [1.0, 1.0, 3.0, 0.0, 0.0, 4.0, -1.0, 0.0];
+pub(super) const TABLE: [f32; 8] = [1.0, 1.0, 3.0, 0.0, 0.0, 4.0, -1.0, 0.0];
 
-type Files = BTreeMap<&'static str, Vec<u8>>;
+pub(super) type Files = BTreeMap<&'static str, Vec<u8>>;
 
 fn bytes_field(number: u32, bytes: impl AsRef<[u8]>) -> Vec<u8> {
     let mut field = Vec::new();
@@ -44,7 +44,7 @@ fn integer_field(number: u32, integer: i64) -> Vec<u8> {
 }
 
 /// An ONNX file that looks up each token in `table`. With a `width` of 1, it sums them to a score.
-fn graph(table: &[f32], width: i64) -> Vec<u8> {
+pub(super) fn graph(table: &[f32], width: i64) -> Vec<u8> {
     let node = |operator: &str, inputs: &[&str], output: &str, attributes: Vec<u8>| {
         let inputs: Vec<u8> = inputs
             .iter()
@@ -121,7 +121,7 @@ fn graph(table: &[f32], width: i64) -> Vec<u8> {
     .concat()
 }
 
-fn files(graph: Vec<u8>) -> Files {
+pub(super) fn files(graph: Vec<u8>) -> Files {
     let vocabulary: BTreeMap<&str, usize> = WORDS.into_iter().zip(0..).collect();
     let tokenizer = json!({
         "version": "1.0",
@@ -144,7 +144,7 @@ fn local_model() -> ModelSettings {
     }
 }
 
-fn in_folder(folder: &Path, files: &Files) -> ModelSettings {
+pub(super) fn in_folder(folder: &Path, files: &Files) -> ModelSettings {
     for (name, bytes) in files {
         let path = folder.join(name);
         std::fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
@@ -156,7 +156,7 @@ fn in_folder(folder: &Path, files: &Files) -> ModelSettings {
     }
 }
 
-fn write_of(texts: &[&str]) -> Value {
+pub(super) fn write_of(texts: &[&str]) -> Value {
     json!({"schema": schema(NAME), "upsert_rows": rows(texts)})
 }
 

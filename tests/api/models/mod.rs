@@ -7,6 +7,8 @@ mod derived;
 mod growth;
 mod history;
 mod identity;
+#[cfg(feature = "local-models")]
+mod input;
 mod library;
 mod loads;
 #[cfg(feature = "local-models")]

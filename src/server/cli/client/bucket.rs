@@ -11,6 +11,7 @@ use elacsym_api::wire::history::requests::{
     parse_snapshot, parse_snapshot_restore,
 };
 use elacsym_api::wire::iceberg;
+use elacsym_api::wire::namespace::embeddings::ModelInput;
 use elacsym_api::wire::namespace::metadata::{
     MetadataVersion, list_view, metadata_view, parse_list, schema_view,
 };
@@ -66,8 +67,8 @@ impl BucketClient {
     }
 
     async fn run_with_timeout(&self, call: Call<'_>) -> Result<Value> {
-        // A write may have to wait for the download of a model.
-        if matches!(call, Call::Namespace(_, call) if call.starts_operation() || matches!(call, NamespaceCall::Write(_)))
+        // These may have to wait for the download of a model.
+        if matches!(call, Call::Namespace(_, call) if call.starts_operation() || matches!(call, NamespaceCall::Write(_) | NamespaceCall::ModelInput { .. }))
         {
             return self.run(call).await;
         }
@@ -92,6 +93,7 @@ impl BucketClient {
                 let page = Page::parse(&Parameters::from_iter([("cursor", cursor)]))?;
                 to_json(caller.aliases(page).await?)
             }
+            Call::Alias { name } => to_json(caller.alias(name).await?),
             Call::PutAlias { name, body } => {
                 let (name, payload) =
                     (name.clone(), caller.payload(body.to_string().into()).await?);
@@ -139,7 +141,7 @@ fn required_action(call: NamespaceCall<'_>) -> Action {
         NamespaceCall::Stats
         | NamespaceCall::ListSnapshots
         | NamespaceCall::IcebergTable { .. } => Action::Inspect,
-        NamespaceCall::RewriteSegment => Action::Write,
+        NamespaceCall::RewriteSegment | NamespaceCall::ModelInput { .. } => Action::Write,
         NamespaceCall::Write(_) | NamespaceCall::Branch(_) | NamespaceCall::CreateSnapshot(_) => {
             Action::Write
         }
@@ -167,6 +169,9 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
                 .with_distribution(tenant.distribution().await?),
         ),
         NamespaceCall::Stats => to_json(StatsReply::from(&tenant.stats().await?)),
+        NamespaceCall::ModelInput { model } => {
+            to_json(ModelInput::from(tenant.model_input(model).await?))
+        }
         NamespaceCall::Query(body) => {
             let mut query = parse(caller, body, parse_query).await?;
             let response = tenant.run_query(&mut query).await?;

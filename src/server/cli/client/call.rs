@@ -16,6 +16,9 @@ pub(in crate::cli) enum Call<'a> {
     ListAliases {
         cursor: &'a str,
     },
+    Alias {
+        name: &'a NamespaceName,
+    },
     PutAlias {
         name: &'a NamespaceName,
         body: &'a Value,
@@ -40,6 +43,7 @@ pub(in crate::cli) enum NamespaceCall<'a> {
     Schema,
     Metadata,
     Stats,
+    ModelInput { model: &'a str },
     Query(&'a Value),
     Write(&'a Value),
     Branch(&'a Value),
@@ -105,6 +109,7 @@ impl Call<'_> {
             Self::PutAlias { .. } | Self::DeleteAlias { .. } => false,
             Self::ListNamespaces { .. }
             | Self::ListAliases { .. }
+            | Self::Alias { .. }
             | Self::Tiers
             | Self::Tenant { .. }
             | Self::TenantUsage { .. } => true,
@@ -113,6 +118,7 @@ impl Call<'_> {
                 NamespaceCall::Schema
                     | NamespaceCall::Metadata
                     | NamespaceCall::Stats
+                    | NamespaceCall::ModelInput { .. }
                     | NamespaceCall::Query(_)
                     | NamespaceCall::IcebergTable { .. }
                     | NamespaceCall::ListSnapshots

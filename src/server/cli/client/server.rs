@@ -160,6 +160,7 @@ fn to_request(call: Call<'_>) -> Request<'_> {
             )
         }
         Call::ListAliases { cursor } => format!("{ALIASES_PATH}?cursor={}", percent_encode(cursor)),
+        Call::Alias { name } => format!("{ALIASES_PATH}/{name}"),
         Call::PutAlias { name, body } => {
             return (Method::PUT, format!("{ALIASES_PATH}/{name}"), Some(body));
         }
@@ -183,6 +184,11 @@ fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> 
         NamespaceCall::Schema => (Method::GET, format!("{v1_path}/schema"), None),
         NamespaceCall::Metadata => (Method::GET, format!("{v2_path}/metadata"), None),
         NamespaceCall::Stats => (Method::GET, format!("{v1_path}/stats"), None),
+        NamespaceCall::ModelInput { model } => (
+            Method::GET,
+            format!("{v1_path}/model-input?model={}", percent_encode(model)),
+            None,
+        ),
         NamespaceCall::Query(body) => (Method::POST, format!("{v2_path}/query"), Some(body)),
         NamespaceCall::Write(body) | NamespaceCall::Branch(body) => {
             (Method::POST, v2_path, Some(body))

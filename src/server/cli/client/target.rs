@@ -12,14 +12,9 @@ use crate::store;
 /// Address of a server.
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ServerArgs {
-    /// Address of the server
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "ELACSYM_URL",
-        default_value = "http://127.0.0.1:3000"
-    )]
-    url: String,
+    /// Address of the server [default: http://127.0.0.1:3000]
+    #[arg(long, value_name = "URL", env = "ELACSYM_URL")]
+    url: Option<String>,
     /// PEM file of an authority to trust for https://, besides the system's
     #[arg(long, value_name = "PATH")]
     ca_cert: Option<PathBuf>,
@@ -65,12 +60,9 @@ impl ServerArgs {
 
     /// The URL with a scheme and no trailing slash.
     pub(in crate::cli) fn url(&self) -> String {
-        let scheme = if self.url.contains("://") {
-            ""
-        } else {
-            "http://"
-        };
-        format!("{scheme}{}", self.url.trim_end_matches('/'))
+        let url = self.url.as_deref().unwrap_or("http://127.0.0.1:3000");
+        let scheme = if url.contains("://") { "" } else { "http://" };
+        format!("{scheme}{}", url.trim_end_matches('/'))
     }
 }
 
@@ -93,6 +85,24 @@ pub(in crate::cli) struct TargetArgs {
 }
 
 impl TargetArgs {
+    /// Makes a directory the target, unless a server or a store was named.
+    #[cfg(feature = "mcp")]
+    pub(in crate::cli) fn default_to(
+        &mut self,
+        directory: impl FnOnce() -> Result<String>,
+    ) -> Result<()> {
+        let names_store = |settings: Settings| {
+            settings.storage.url != crate::config::StorageSettings::default().url
+        };
+        if self.server.url.is_none()
+            && self.settings.storage_url.is_none()
+            && !self.bucket_settings()?.is_some_and(names_store)
+        {
+            self.settings.storage_url = Some(directory()?);
+        }
+        Ok(())
+    }
+
     /// The settings, if the target is a bucket. Errors: `InvalidRequest`.
     pub(in crate::cli) fn bucket_settings(&self) -> Result<Option<Settings>> {
         self.settings

@@ -2,14 +2,18 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
+use elacsym_api::documents::{Converter, DocumentReader};
 use elacsym_api::import::format_of_path;
 use serde_json::{Map, Value, json};
 
 use super::input::Input;
 use super::listing::SCHEMA_SUFFIX;
 use super::location::unreadable_error;
+use super::text_files;
+use crate::cli::child;
 use crate::cli::client::TargetArgs;
 use crate::config::ModelSettings;
 use crate::error::{Error, Result};
@@ -30,13 +34,13 @@ pub(in crate::cli) struct ImportArgs {
     /// Target namespace; created if it does not exist [default: the first argument, ahead of the files]
     #[arg(long, short)]
     namespace: Option<String>,
-    /// Text attribute that a model embeds; Markdown and text files are then read too, in chunks
+    /// Text attribute that a model embeds: a column of tables, or the text of the chunks of documents
     #[arg(long, value_name = "NAME")]
     pub(super) embed: Option<String>,
     /// Embedding model, from the server's settings [default: that of the attribute, or local/all-MiniLM-L6-v2]
     #[arg(long, value_name = "NAME", requires = "embed")]
     pub(super) model: Option<String>,
-    /// Maximum characters of a chunk [default: 1000]
+    /// Maximum characters of a chunk, which also fits its model's tokens [default: 1000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
     pub(super) chunk_size: Option<u32>,
     /// Maximum characters that a chunk repeats of the one before [default: 15 % of its size]
@@ -45,13 +49,34 @@ pub(in crate::cli) struct ImportArgs {
     /// Delete the chunks of files that are gone from the imported folders and patterns
     #[arg(long)]
     pub(super) prune: bool,
+    /// Like --prune, and also for the files that are ignored or excluded
+    #[arg(long)]
+    pub(super) prune_excluded: bool,
+    /// Keep running, and follow the changes to the documents; implies --prune-excluded
+    #[arg(long, conflicts_with_all = ["dry_run", "ttl_seconds"])]
+    pub(super) watch: bool,
+    /// Give each git branch a branch of the namespace, whose name becomes an alias of the current one; implies --prune-excluded
+    #[arg(long, conflicts_with = "dry_run")]
+    pub(super) git: bool,
+    /// Read only the files that match this pattern, as in .gitignore, whatever their extension; may be repeated
+    #[arg(long, value_name = "PATTERN")]
+    pub(super) include: Vec<String>,
+    /// Also read generated files, and those that .gitignore and .ignore name
+    #[arg(long)]
+    pub(super) no_ignore: bool,
+    /// Program that prints the text of other formats, such as 'odt,rtf=pandoc -t markdown {}'; scan stands for PDFs without text; may be repeated
+    #[arg(long, value_name = "EXT=COMMAND", value_parser = parse_converter)]
+    pub(super) convert: Vec<Converter>,
+    /// Seconds that reading or converting one document may take [default: 300]
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) read_timeout: Option<u64>,
     /// The current folder replaces the one in which these chunks were imported before
     #[arg(long)]
     pub(super) moved: bool,
     /// Read texts through links that lead out of their folder; tables are always read
     #[arg(long)]
     pub(super) follow_links: bool,
-    /// ndjson, json, csv, tsv, parquet, arrow, npy, fvecs, or text for chunks [default: from the file extension]
+    /// ndjson, json, csv, tsv, parquet, arrow, npy, fvecs, or text for documents [default: from the file extension]
     #[arg(long)]
     pub(super) format: Option<String>,
     /// Column or field that holds the ids [default: id]
@@ -63,7 +88,7 @@ pub(in crate::cli) struct ImportArgs {
     /// Rename a column or field; may be repeated
     #[arg(long, value_name = "OLD=NEW")]
     pub(super) map: Vec<String>,
-    /// Leave out a column or field; may be repeated
+    /// Leave out a column or field, or the documents that match a pattern; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(super) exclude: Vec<String>,
     /// List that holds the rows inside a JSON document, such as data.products
@@ -122,7 +147,41 @@ pub(in crate::cli) struct ImportArgs {
     pub(super) embedded_attribute: Option<(String, Value)>,
 }
 
+fn parse_converter(rule: &str) -> Result<Converter, String> {
+    Converter::parse(rule).map_err(|error| error.message().to_owned())
+}
+
 impl ImportArgs {
+    /// Whether an option shows that folders are meant for their documents.
+    pub(super) fn expects_documents(&self) -> bool {
+        self.format.as_deref() == Some(text_files::FORMAT)
+            || self.prunes()
+            || self.no_ignore
+            || !self.include.is_empty()
+            || !self.convert.is_empty()
+    }
+
+    pub(super) fn prunes(&self) -> bool {
+        self.prune || self.prunes_excluded()
+    }
+
+    pub(super) fn prunes_excluded(&self) -> bool {
+        self.prune_excluded || self.watch || self.git
+    }
+
+    /// The reader of documents. Among several files, those that are evidently Unicode stay so.
+    pub(super) fn reader(&self, is_single_file: bool) -> DocumentReader {
+        DocumentReader {
+            child_command: child::command(),
+            converters: self.convert.clone(),
+            encoding: self.encoding.clone(),
+            is_encoding_certain: is_single_file,
+            time_limit: Duration::from_secs(
+                self.read_timeout.unwrap_or(DocumentReader::DEFAULT_SECONDS),
+            ),
+        }
+    }
+
     /// Errors: `InvalidRequest` without `--namespace` if the first argument may be meant as a file.
     pub(super) fn namespace_and_files(&self) -> Result<(NamespaceName, &[PathBuf])> {
         let may_be_file =

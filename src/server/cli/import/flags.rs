@@ -9,8 +9,9 @@ use super::text_files;
 use crate::error::{Error, Result};
 
 /// The parameters that messages name, and their flags.
-const FLAGS: [(&str, &str); 19] = [
+const FLAGS: [(&str, &str); 21] = [
     ("column", "--column"),
+    ("convert", "--convert"),
     ("dates", "--dates"),
     ("decimal", "--decimal"),
     ("distance_metric", "--distance-metric"),
@@ -26,6 +27,7 @@ const FLAGS: [(&str, &str); 19] = [
     ("on_error", "--on-error"),
     ("path", "--path"),
     ("quoting", "--quoting"),
+    ("read_timeout", "--read-timeout"),
     ("schema", "--schema"),
     ("ttl_seconds", "--ttl-seconds"),
     ("vector", "--vector"),
@@ -34,10 +36,7 @@ const FLAGS: [(&str, &str); 19] = [
 /// Kinds of files, and their name in a message. `None` stands for those that are cut into chunks.
 type FileKinds = (&'static [Option<Format>], &'static str);
 
-const TEXTS: FileKinds = (
-    &[None],
-    "Markdown and text files, with --embed or --format text",
-);
+const TEXTS: FileKinds = (&[None], "documents, such as Markdown and PDF files");
 const JSON: FileKinds = (&[Some(Format::Json)], "JSON");
 const TABLES: FileKinds = (&[Some(Format::Table)], "CSV and TSV");
 const ENCODED: FileKinds = (
@@ -59,7 +58,7 @@ const WORDS: FileKinds = (
         Some(Format::Table),
         Some(Format::Columns),
     ],
-    "files with texts",
+    "documents, JSON, CSV, TSV, Parquet and Arrow",
 );
 
 /// Checks the value of `--format`, which decides the files of a folder. Errors: `InvalidRequest`.
@@ -90,14 +89,19 @@ pub(super) fn check_effects(args: &ImportArgs, inputs: &[Input], has_texts: bool
         ("--chunk-size", args.chunk_size.is_some(), TEXTS),
         ("--chunk-overlap", args.chunk_overlap.is_some(), TEXTS),
         ("--prune", args.prune, TEXTS),
+        ("--prune-excluded", args.prune_excluded, TEXTS),
         ("--moved", args.moved, TEXTS),
+        ("--include", !args.include.is_empty(), TEXTS),
+        ("--no-ignore", args.no_ignore, TEXTS),
+        ("--convert", !args.convert.is_empty(), TEXTS),
+        ("--read-timeout", args.read_timeout.is_some(), TEXTS),
         ("--id", args.id.is_some(), ROWS),
         ("--vector", args.vector.is_some(), ROWS),
         ("--map", !args.map.is_empty() && !has_partitions, ROWS),
         (
             "--exclude",
             !args.exclude.is_empty() && !has_partitions,
-            ROWS,
+            WORDS,
         ),
         ("--number-rows", args.number_rows, ROWS),
         ("--json-column", !args.json_column.is_empty(), ROWS),

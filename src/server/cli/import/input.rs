@@ -98,8 +98,8 @@ fn local_files(argument: &Path, links: OutwardLinks) -> Result<Vec<Match>> {
             .then(|| local_file(argument.to_owned(), to_text(argument)));
         return Ok(Vec::from_iter(file));
     };
-    let walk = scope.walk(links)?;
-    walk.tell();
+    let walk = scope.walk(links, None)?;
+    walk.notes().for_each(|note| eprintln!("elacsym: {note}"));
     if !scope.is_pattern {
         let names = walk.files.iter().map(|path| to_text(path)).collect();
         let data = data_of(&argument.to_string_lossy(), names)?.into_iter();

@@ -18,6 +18,21 @@ const DESCRIPTIONS: [&str; 7] = [
     "readme.txt",
     "license.txt",
 ];
+/// The beginnings of the names of files that describe a program, and look like tables.
+const PROJECT_FILES: [&str; 12] = [
+    "biome.json",
+    "cmakelists.txt",
+    "composer.json",
+    "deno.json",
+    "jsconfig.",
+    "manifest.json",
+    "package-lock.json",
+    "package.json",
+    "renovate.json",
+    "requirements.txt",
+    "robots.txt",
+    "tsconfig.",
+];
 const BINARY_FORMATS: [&str; 4] = ["parquet", "arrow", "npy", "fvecs"];
 /// The value that Hive and its successors write for null.
 const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -42,6 +57,12 @@ pub(super) fn is_description(name: &str) -> bool {
     name.ends_with(SCHEMA_SUFFIX)
         || DESCRIPTIONS.contains(&name.to_lowercase().as_str())
         || (name.starts_with("cache-") && name.ends_with(".arrow"))
+}
+
+/// Whether a file describes a program, by its name.
+pub(super) fn is_project_file(name: &str) -> bool {
+    let name = name.to_lowercase();
+    PROJECT_FILES.iter().any(|start| name.starts_with(start))
 }
 
 /// Selects among the paths below a folder, which are joined by `/`. Subfolders count if they are partitions, or if the folder has no

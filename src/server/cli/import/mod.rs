@@ -1,22 +1,28 @@
 //! `elacsym import`: loads files into a namespace, as one load.
 //!
 //! Owns: the files, their order, retries and resuming. Must not know: what is in a table. Read `import_all` first, `walk.rs` for
-//! folders and patterns, and `texts.rs` for the files that are cut into chunks.
+//! folders and patterns, and `texts.rs` for the documents that are cut into chunks.
 
 mod arguments;
 mod attempt;
-mod chunks;
+mod attributes;
 mod flags;
+mod git;
 mod input;
 mod listing;
 mod location;
 mod path_text;
 mod report;
+mod rules;
 mod sources;
+mod summary;
 mod text_files;
 mod texts;
 mod transfer;
+mod vectors;
+mod versions;
 mod walk;
+mod watch;
 mod writer;
 
 use backon::BackoffBuilder;
@@ -30,7 +36,9 @@ use self::input::Input;
 pub(super) use self::listing::SCHEMA_SUFFIX;
 use self::listing::{is_description, partition_values};
 use self::text_files::TextFiles;
+use self::texts::{Destination, Importer};
 use self::transfer::{BACKOFF, Failure, Transfer};
+pub(super) use self::watch::follow;
 use super::client::{Client, NamespaceCall, import_path, with_client};
 use crate::error::{Code, ErrorKind, Result};
 use crate::types::NamespaceName;
@@ -49,11 +57,22 @@ pub(super) fn import(args: &ImportArgs) -> Result<()> {
     let (name, files) = args.namespace_and_files()?;
     flags::check_format(args)?;
     with_client(&args.target, async |client| {
-        let (mut inputs, mut text_files) = (Vec::new(), TextFiles::default());
-        for file in files {
-            if !text_files.add(file, args)? {
-                inputs.extend(input::find(file, args.format.as_deref(), args.follow_links).await?);
-            }
+        if args.watch || args.git {
+            return follow(client, args, &|outcome| match outcome {
+                Ok(line) => println!("{line}"),
+                Err(error) => eprintln!("elacsym: {}", flags::in_message(&error.chain())),
+            })
+            .await;
+        }
+        let (text_files, tables) = tokio::task::block_in_place(|| TextFiles::find(files, args))?;
+        let mut importer = Importer::new(client, args)?;
+        text_files
+            .notes
+            .iter()
+            .for_each(|note| importer.notes.tell(note));
+        let mut inputs = Vec::new();
+        for table in tables {
+            inputs.extend(input::find(table, args.format.as_deref(), args.follow_links).await?);
         }
         // A shell expands `data/*` to the descriptions too.
         let describes = |input: &Input| {
@@ -64,22 +83,43 @@ pub(super) fn import(args: &ImportArgs) -> Result<()> {
         }
         let has_texts = text_files.is_requested();
         flags::check_effects(args, &inputs, has_texts)?;
-        let schema = match client.call_namespace(&name, NamespaceCall::Schema).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            // A key may be allowed to write and not to read.
-            schema => Some(schema.unwrap_or_default()),
+        let schema = match stored_schema(client, &name).await {
+            // A load has retries of its own. Documents need the schema to replace their chunks.
+            Err(_) if !has_texts => Some(Value::Null),
+            schema => schema?,
         };
         let mut args = args.clone();
         let stored_schema = schema.as_ref().unwrap_or(&Value::Null);
         args.declare_embedding(stored_schema);
         flags::check_column_types(&args, stored_schema)?;
         if has_texts {
-            texts::import(client, &name, &text_files, stored_schema, &args).await?;
+            if let Ok(Some(target)) = git::alias_target(client, &name).await {
+                importer.notes.tell(&format!("`{name}` is an alias of `{target}`; if that is the namespace of a git branch, add --git"));
+            }
+            let destination = Destination {
+                name: &name,
+                stored_schema,
+                relatives: &[],
+            };
+            let summary = importer
+                .run(&text_files, &destination, &|| true)
+                .await?;
+            println!("{}", summary.line(&name, &args));
+            summary.failure.map_or(Ok(()), Err)?;
         }
         let is_new_namespace = schema.is_none() && !has_texts;
         import_all(client, &name, &inputs, &args, is_new_namespace, has_texts).await
     })
     .map_err(flags::in_error)
+}
+
+/// The schema of a namespace; `None` if there is none, and null if the key may only write. Errors: those of the server.
+async fn stored_schema(client: &Client, name: &NamespaceName) -> Result<Option<Value>> {
+    match client.call_namespace(name, NamespaceCall::Schema).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind() == ErrorKind::Unauthenticated => Ok(Some(Value::Null)),
+        schema => schema.map(Some),
+    }
 }
 
 async fn import_all(

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
+use super::arguments::ImportArgs;
 use super::path_text::{from_text, to_text};
 use super::text_files::TextFiles;
 use crate::error::{Error, Result};
@@ -15,8 +16,19 @@ use crate::error::{Error, Result};
 #[derive(Debug, Default)]
 pub(super) struct StoredFile {
     pub(super) root: Option<String>,
-    /// The number of chunks with each digest.
-    pub(super) versions: BTreeMap<String, u64>,
+    /// The number of chunks with each digest, and the number that this version has.
+    pub(super) versions: BTreeMap<String, (u64, Option<u64>)>,
+}
+
+impl StoredFile {
+    /// Whether these are all chunks of a version, and no others.
+    pub(super) fn is_current(&self, digest: &str) -> bool {
+        let counts = self
+            .versions
+            .get(digest)
+            .filter(|_| self.versions.len() == 1);
+        counts.is_some_and(|(n_stored, n_chunks)| Some(*n_stored) == *n_chunks)
+    }
 }
 
 /// The stored files by source.
@@ -31,6 +43,8 @@ pub(super) struct Sources {
     pub(super) roots: BTreeMap<String, String>,
     /// The files that are gone from the imported folders and patterns.
     pub(super) missing: Vec<String>,
+    /// The files in them that their rules or `--exclude` leave out.
+    pub(super) excluded: Vec<String>,
     /// The files that are not here, but may be in the folder that they were imported from.
     pub(super) doubtful: Vec<String>,
     /// The files that a copy of their folder lacks, while they are still in the original.
@@ -45,6 +59,8 @@ pub(super) struct Matcher<'a> {
     current_folder: PathBuf,
     /// Whether the user has said that the current folder replaces earlier ones.
     is_moved: bool,
+    /// Whether any file that is gone counts as missing: a branch begins with the files of another.
+    covers_all: bool,
     /// Tells whether a file has the chunks that are stored for a source.
     is_unchanged: &'a dyn Fn(&str, &Path) -> bool,
     /// The files as typed, by their paths without links.
@@ -68,7 +84,7 @@ impl<'a> Matcher<'a> {
     /// Errors: `Unavailable` if the current folder is gone.
     pub(super) fn new(
         files: &'a TextFiles,
-        is_moved: bool,
+        args: &ImportArgs,
         is_unchanged: &'a dyn Fn(&str, &Path) -> bool,
     ) -> Result<Self> {
         let current_folder = std::env::current_dir().map_err(|error| {
@@ -84,7 +100,8 @@ impl<'a> Matcher<'a> {
         Ok(Self {
             files,
             current_folder,
-            is_moved,
+            is_moved: args.moved,
+            covers_all: args.git,
             is_unchanged,
             typed_paths,
         })
@@ -133,7 +150,8 @@ impl<'a> Matcher<'a> {
                         .insert((*source).to_owned(), typed.to_path_buf()),
                 ),
                 Some(_) => sources.duplicates.push((*source).to_owned()),
-                None if is_gone(&path) && self.is_covered(&path) => {
+                None if self.is_excluded(&path) => sources.excluded.push((*source).to_owned()),
+                None if is_gone(&path) && (self.covers_all || self.is_covered(&path)) => {
                     let root = stored_files[*source].root.as_deref();
                     let is_in_root =
                         root.is_some_and(|root| !is_gone(&from_text(root).join(from_text(source))));
@@ -231,6 +249,11 @@ impl<'a> Matcher<'a> {
             "the namespace has a file `{namesake}` that seems to be another, imported in {origin}: to keep both, run the command in \
              the folder above this one; if this folder replaces that, pass --moved"
         )))
+    }
+
+    fn is_excluded(&self, path: &Path) -> bool {
+        let (real_path, excluded) = (real_path(path), &self.files.excluded);
+        real_path.ancestors().any(|entry| excluded.contains(entry)) && self.is_covered(path)
     }
 
     fn is_covered(&self, path: &Path) -> bool {

@@ -1,22 +1,25 @@
-//! The Markdown and text files of an import: finding them, and reading them as people save them.
+//! The documents of an import: which arguments name documents and which tables, and what is left out of a folder.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use elacsym_api::documents::DocumentKind;
+use elacsym_api::import::format_of_path;
+
 use super::arguments::ImportArgs;
-use super::listing::select;
-use super::location::unreadable_error;
-use super::path_text::to_text;
-use super::walk::{Oddity, OutwardLinks, Scope, Walk};
+use super::listing::{is_project_file, select};
+use super::path_text::{from_text, to_text};
+use super::rules::Patterns;
+use super::walk::{Oddity, OutwardLinks, Scope, Walk, enumerate};
 use crate::error::{Error, Result};
-use crate::files::text::{Text, evident_encoding, is_same_encoding};
 
 /// The value of `--format` for these files.
 pub(super) const FORMAT: &str = "text";
-const MARKDOWN_EXTENSIONS: [&str; 3] = ["md", "markdown", "mdx"];
-const PLAIN_EXTENSIONS: [&str; 5] = ["txt", "text", "rst", "adoc", "org"];
-/// Maximum size of a file, bytes: many times a long book.
-const FILE_BYTES_MAX: u64 = 64 << 20;
+/// The beginnings of the names of texts that come with a data set.
+const DESCRIPTIONS: [&str; 4] = ["readme", "license", "licence", "citation"];
+/// Bytes at the start of a file that show whether it is text.
+const SAMPLE_BYTES: u64 = 8 << 10;
 
 /// The files that are cut into chunks.
 #[derive(Debug, Default)]
@@ -25,179 +28,255 @@ pub(super) struct TextFiles {
     pub(super) paths: Vec<PathBuf>,
     /// The folders and patterns that were named.
     pub(super) scopes: Vec<Scope>,
+    /// The files and folders that rules or `--exclude` leave out, without links above them.
+    pub(super) excluded: BTreeSet<PathBuf>,
+    /// The lines that tell what was left out.
+    pub(super) notes: Vec<String>,
+    /// The number of files that no reader takes, or that `--include` does not name.
+    pub(super) n_unknown: usize,
 }
 
-fn has_extension(path: &Path, extensions: &[&str]) -> bool {
-    let extension = path.extension().unwrap_or_default();
-    extensions
-        .iter()
-        .any(|known| extension.eq_ignore_ascii_case(known))
+fn is_description(path: &Path) -> bool {
+    let name = path
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_lowercase();
+    DESCRIPTIONS.iter().any(|start| name.starts_with(start))
 }
 
-pub(super) fn is_markdown(path: &Path) -> bool {
-    has_extension(path, &MARKDOWN_EXTENSIONS)
+fn is_prose(path: &Path) -> bool {
+    DocumentKind::of(path).is_some_and(DocumentKind::is_prose)
 }
 
-fn is_text(path: &Path) -> bool {
-    is_markdown(path) || has_extension(path, &PLAIN_EXTENSIONS)
+/// Whether a file has a zero byte, and is not UTF-16. One that cannot be read is reported when its turn comes.
+fn is_binary(path: &Path) -> bool {
+    let mut sample = Vec::new();
+    let _ =
+        std::fs::File::open(path).and_then(|file| file.take(SAMPLE_BYTES).read_to_end(&mut sample));
+    sample.contains(&0) && !matches!(sample[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
 }
 
-/// Whether a file is one of those that come with a data set.
-fn is_description(path: &str) -> bool {
-    let name = path.rsplit('/').next().unwrap_or_default().to_lowercase();
-    ["readme", "license", "licence"]
-        .iter()
-        .any(|start| name.starts_with(start))
-}
-
-/// Whether a folder's files are a data set, beside which texts only describe it.
-fn is_data_set(files: &[PathBuf]) -> bool {
-    let (texts, others): (Vec<String>, Vec<String>) = files
-        .iter()
-        .map(|path| to_text(path))
-        .partition(|name| is_text(Path::new(name)));
-    texts.iter().all(|name| is_description(name)) && !select(others).data.is_empty()
+/// Sorts the arguments of an import.
+struct Finder<'a> {
+    args: &'a ImportArgs,
+    patterns: Patterns,
+    /// Whether the options leave no doubt that the arguments are documents.
+    expects_documents: bool,
+    found: TextFiles,
 }
 
 impl TextFiles {
+    /// Finds the documents, and returns the arguments that name tables instead.
+    ///
+    /// Blocks. Errors: `InvalidRequest`; `Unavailable` for a folder.
+    pub(super) fn find<'a>(
+        arguments: &'a [PathBuf],
+        args: &ImportArgs,
+    ) -> Result<(Self, Vec<&'a Path>)> {
+        let mut tables = Vec::from_iter(arguments.iter().map(PathBuf::as_path));
+        if args
+            .format
+            .as_deref()
+            .is_some_and(|format| format != FORMAT)
+        {
+            return Ok((Self::default(), tables));
+        }
+        let mut finder = Finder {
+            args,
+            patterns: Patterns::new(args)?,
+            expects_documents: args.expects_documents(),
+            found: Self::default(),
+        };
+        let mut named = Walk::default();
+        for argument in std::mem::take(&mut tables) {
+            let are_documents = match Scope::of(argument) {
+                Some(scope) => finder.add_scope(scope, argument)?,
+                None => finder.add_file(argument, &mut named),
+            };
+            if !are_documents && finder.expects_documents && !argument.is_file() {
+                return Err(Error::invalid(format!(
+                    "no files match `{}`: expected local files or folders",
+                    argument.display()
+                )));
+            }
+            tables.extend((!are_documents).then_some(argument));
+        }
+        let mut found = finder.found;
+        // A shell's pattern names pictures too.
+        if found.is_requested() {
+            for path in
+                tables.extract_if(.., |path| path.is_file() && format_of_path(path).is_none())
+            {
+                named.note(Oddity::UnknownFormat, path.to_owned());
+            }
+        }
+        found.notes.extend(named.notes());
+        Ok((found, tables))
+    }
+
     /// Whether any argument has named such files, or a folder of them.
     pub(super) fn is_requested(&self) -> bool {
         !self.paths.is_empty() || !self.scopes.is_empty()
     }
 
-    /// Adds the files of an argument. Returns `false` if it names tables instead. Errors: `Unavailable` for a folder.
-    pub(super) fn add(&mut self, argument: &Path, args: &ImportArgs) -> Result<bool> {
-        let is_forced = args.format.as_deref() == Some(FORMAT);
-        if !is_forced && (args.format.is_some() || args.embed.is_none()) {
-            return Ok(false);
-        }
-        let links = if args.follow_links {
-            OutwardLinks::Follow
-        } else {
-            OutwardLinks::LeaveOut
-        };
-        let are_texts = match Scope::of(argument) {
-            Some(scope) if scope.is_pattern => {
-                let walk = scope.walk(links)?;
-                // The last file that matched may have been deleted.
-                let may_be_empty =
-                    !walk.oddities.is_empty() || (args.prune && scope.real_folder().is_some());
-                let are_texts = if walk.files.is_empty() {
-                    may_be_empty && (is_forced || is_text(argument))
-                } else {
-                    is_forced || walk.files.iter().all(|path| is_text(path))
-                };
-                if are_texts {
-                    self.add_walk(scope, walk);
-                }
-                are_texts
-            }
-            Some(scope) => self.add_folder(scope, links, is_forced)?,
-            None => self.add_file(argument, is_forced),
-        };
-        if is_forced && !are_texts {
-            return Err(Error::invalid(format!(
-                "no files match `{}`: --format text expects local files or folders",
-                argument.display()
-            )));
-        }
-        Ok(are_texts)
+    /// Whether the only argument is one file.
+    pub(super) fn is_single(&self) -> bool {
+        self.scopes.is_empty() && self.paths.len() == 1
+    }
+}
+
+impl Finder<'_> {
+    fn reads_any_text(&self) -> bool {
+        self.args.format.is_some()
     }
 
-    fn add_file(&mut self, path: &Path, is_forced: bool) -> bool {
-        if !path.exists() || !(is_forced || is_text(path)) {
+    /// Whether a file is of a known kind. `.txt` is also that of tables.
+    fn is_document(&self, path: &Path) -> bool {
+        DocumentKind::of(path).is_some()
+            || self
+                .args
+                .convert
+                .iter()
+                .any(|converter| converter.reads(path))
+    }
+
+    /// Whether a file that is named by itself is meant as a document.
+    fn is_named_document(&self, path: &Path) -> bool {
+        let prefers_documents = self.expects_documents || self.args.embed.is_some();
+        self.reads_any_text()
+            || (self.is_document(path) && (prefers_documents || format_of_path(path).is_none()))
+    }
+
+    fn add_file(&mut self, path: &Path, named: &mut Walk) -> bool {
+        if !path.exists() || !self.is_named_document(path) {
             return false;
         }
-        // A shell's pattern names pipes too, and reading one may never end.
-        if is_forced || path.is_file() {
-            self.paths.push(path.to_owned());
+        let own_path = path
+            .file_name()
+            .filter(|_| path.is_absolute())
+            .map_or(path, Path::new);
+        if let Some(oddity) = self.patterns.check([own_path, path], false) {
+            named.note(oddity, path.to_owned());
+        } else if self.reads_any_text() || path.is_file() {
+            self.found.paths.push(path.to_owned());
         } else {
-            let mut walk = Walk::default();
-            walk.note(Oddity::NoRegularFile, path.to_owned());
-            walk.tell();
+            // A shell's pattern names pipes too, and reading one may never end.
+            named.note(Oddity::NoRegularFile, path.to_owned());
         }
         true
     }
 
-    fn add_folder(&mut self, scope: Scope, links: OutwardLinks, is_forced: bool) -> Result<bool> {
-        let mut walk = scope.walk(links)?;
-        // The files of a data set may all be links into a cache.
-        let may_be_linked_data = !is_forced
-            && walk.oddities.contains_key(&Oddity::OutwardLink)
-            && (walk.files.iter()).all(|path| !is_text(path) || is_description(&to_text(path)));
-        if (!is_forced && is_data_set(&walk.files))
-            || (may_be_linked_data && is_data_set(&scope.walk(OutwardLinks::Follow)?.files))
-        {
+    fn add_scope(&mut self, scope: Scope, argument: &Path) -> Result<bool> {
+        let links = if self.args.follow_links {
+            OutwardLinks::Follow
+        } else {
+            OutwardLinks::LeaveOut
+        };
+        let mut walk = scope.walk(links, Some(&self.patterns))?;
+        let are_documents = if scope.is_pattern && walk.files.is_empty() {
+            // The last file that matched may have been deleted.
+            let may_be_empty =
+                !walk.oddities.is_empty() || (self.args.prunes() && scope.real_folder().is_some());
+            may_be_empty && (self.expects_documents || self.is_named_document(argument))
+        } else {
+            self.expects_documents || self.has_documents(&scope, &walk)?
+        };
+        if !are_documents {
             return Ok(false);
         }
-        let n_files = walk.files.len();
-        walk.files.retain(|path| is_text(path));
-        if walk.files.len() < n_files {
-            eprintln!(
-                "elacsym: left out {} entries of {} that are neither Markdown nor text",
-                n_files - walk.files.len(),
-                scope.folder.display()
-            );
+        for path in std::mem::take(&mut walk.files) {
+            let label = scope.folder.join(&path);
+            let is_any_text = (self.reads_any_text() && scope.is_pattern)
+                || self.patterns.includes([&path, &label]);
+            match () {
+                _ if self.is_document(&path) || (is_any_text && !is_binary(&label)) => {
+                    self.found.paths.push(label)
+                }
+                _ if is_any_text => walk.note(Oddity::Binary, label),
+                _ if format_of_path(&path).is_some() => walk.note(Oddity::Table, label),
+                _ => walk.note(Oddity::UnknownFormat, label),
+            }
         }
-        self.add_walk(scope, walk);
+        let left_out = |oddities: [Oddity; 3]| {
+            oddities
+                .into_iter()
+                .filter_map(|oddity| walk.oddities.get(&oddity))
+                .flatten()
+        };
+        let real_folder = scope.real_folder().unwrap_or_default();
+        let excluded = left_out([Oddity::Ignored, Oddity::Generated, Oddity::Excluded])
+            .filter_map(|label| label.strip_prefix(&scope.folder).ok());
+        self.found
+            .excluded
+            .extend(excluded.map(|path| real_folder.join(path)));
+        self.found.n_unknown +=
+            left_out([Oddity::UnknownFormat, Oddity::Binary, Oddity::NotIncluded]).count();
+        self.found.notes.extend(walk.notes());
+        self.found.scopes.push(scope);
         Ok(true)
     }
 
-    fn add_walk(&mut self, scope: Scope, walk: Walk) {
-        walk.tell();
-        self.paths
-            .extend(walk.files.iter().map(|path| scope.folder.join(path)));
-        self.scopes.push(scope);
+    /// Whether a folder or a pattern is meant for its documents, and not as a data set that they only describe.
+    fn has_documents(&mut self, scope: &Scope, walk: &Walk) -> Result<bool> {
+        let (is_embedded, files) = (self.args.embed.is_some(), &walk.files);
+        if scope.is_pattern && files.iter().all(|path| format_of_path(path).is_some()) {
+            return Ok(is_embedded && files.iter().all(|path| is_prose(path)));
+        }
+        let is_text = |path: &Path| is_prose(path) && !is_description(path);
+        if is_embedded && files.iter().any(|path| is_text(path)) {
+            return Ok(true);
+        }
+        // The files of a data set may be ignored by git, or be links into a cache.
+        let all_files = scope.walk(OutwardLinks::Follow, None)?.files;
+        let may_be_table = |path: &&PathBuf| {
+            let is_in_dependency = path.iter().any(|name| name == "node_modules");
+            let is_aside = is_project_file(&path.file_name().unwrap_or_default().to_string_lossy())
+                || is_description(path);
+            !(is_in_dependency || is_aside || (is_embedded && is_prose(path)))
+        };
+        let tables = select(
+            all_files
+                .iter()
+                .filter(may_be_table)
+                .map(|path| to_text(path))
+                .collect(),
+        )
+        .data;
+        let tables = Vec::from_iter(tables.iter().map(|name| from_text(name)));
+        let documents = files
+            .iter()
+            .filter(|path| self.is_document(path) && format_of_path(path).is_none());
+        if tables.is_empty() {
+            return Ok(documents.count() > 0
+                || (!scope.is_pattern
+                    && all_files.iter().all(|path| format_of_path(path).is_none())));
+        }
+        let documents = Vec::from_iter(documents.filter(|path| !is_description(path)).cloned());
+        let weight = |paths: &[PathBuf]| {
+            let sizes = paths
+                .iter()
+                .filter_map(|path| scope.folder.join(path).metadata().ok());
+            sizes.map(|metadata| metadata.len()).sum::<u64>()
+        };
+        let may_be_documents = is_embedded || tables.iter().all(|path| is_prose(path));
+        if may_be_documents
+            && documents.len() > tables.len()
+            && weight(&documents) > weight(&tables)
+        {
+            return Ok(true);
+        }
+        if tables.iter().all(|path| is_prose(path)) {
+            self.found.notes.push(
+                "the .txt files are read as tables; --format text reads them as documents"
+                    .to_owned(),
+            );
+        } else if !documents.is_empty() {
+            self.found.notes.push(format!(
+                "left out the documents beside the tables, which --include or --format text reads: {}",
+                enumerate(documents.iter().map(|path| scope.folder.join(path).display().to_string()))
+            ));
+        }
+        Ok(false)
     }
-
-    /// Reads a file. `encoding` is the user's; where there may be several files, it is for those that are not evidently Unicode.
-    /// Returns the text, and its encoding if that may surprise.
-    ///
-    /// Blocks. Errors: `InvalidRequest` if the file is too large or no text; `Unavailable`.
-    pub(super) fn read(
-        &self,
-        path: &Path,
-        encoding: Option<&str>,
-    ) -> Result<(String, Option<&'static str>)> {
-        let bytes = read_bytes(path)?;
-        let is_alone = self.scopes.is_empty() && self.paths.len() == 1;
-        let own_encoding = encoding
-            .filter(|_| !is_alone)
-            .and_then(|named| evident_encoding(&bytes).filter(|own| !is_same_encoding(own, named)));
-        let mut decoder = own_encoding
-            .or(encoding)
-            .map_or_else(|| Ok(Text::default()), Text::in_encoding)?;
-        let mut utf8 = Vec::new();
-        decoder
-            .push(&bytes, true, &mut utf8)
-            .map_err(|error| invalid_file(path, error.message()))?;
-        let text = String::from_utf8(utf8)
-            .ok()
-            .filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(|| invalid_file(path, "expected text, found binary data"))?;
-        Ok((
-            text,
-            own_encoding
-                .filter(|_| !bytes.is_ascii())
-                .or(decoder.guessed()),
-        ))
-    }
-}
-
-fn invalid_file(path: &Path, problem: &str) -> Error {
-    Error::invalid(problem).within(&format!("`{}`", path.display()))
-}
-
-fn read_bytes(path: &Path) -> Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let outcome = std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    if outcome.map_err(|error| unreadable_error(path, error))? as u64 > FILE_BYTES_MAX {
-        let problem = format!(
-            "expected at most {} MiB: split the file",
-            FILE_BYTES_MAX >> 20
-        );
-        return Err(invalid_file(path, &problem));
-    }
-    Ok(bytes)
 }

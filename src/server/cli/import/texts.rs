@@ -1,217 +1,382 @@
-//! Imports Markdown and text files as chunks, and writes only the files that differ from what the namespace holds.
+//! Imports documents as chunks, and reads and writes only the files that differ from what the namespace holds.
 //!
 //! The namespace is the only record of earlier imports: a file is current if all its chunks, and no others, have its digest.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
+use elacsym_api::chunks::{ChunkSizes, Chunker, Document, row};
+use elacsym_api::documents::{DocumentKind, DocumentReader};
 use elacsym_api::import::ImportOptions;
-use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::{Value, json};
+use elacsym_api::wire::namespace::embeddings::ModelInput;
+use serde_json::Value;
+use tokio::task::block_in_place;
 
 use super::arguments::ImportArgs;
-use super::chunks::{self, ChunkSizes, ChunkedFile};
-use super::flags;
-use super::sources::{Matcher, Sources, StoredFile};
-use super::text_files::{TextFiles, is_markdown};
-use super::walk::enumerate;
+use super::attributes::Attributes;
+use super::sources::{Matcher, Sources, StoredFile, StoredFiles};
+use super::summary::{Notes, Summary};
+use super::text_files::TextFiles;
+use super::versions::{Stamp, Versions};
 use super::writer::Writer;
-use crate::cli::client::Client;
-use crate::error::Result;
+use crate::cli::client::{Client, NamespaceCall};
+use crate::error::{Error, ErrorKind, Result};
 use crate::files::language::TextSample;
 use crate::files::text::Text;
+use crate::models::{InputGauge, UnreadTexts};
 use crate::types::NamespaceName;
 
-/// Files whose first chunks show the language. Fewer files give more chunks each.
+/// Files whose chunks show the language. Fewer files give more chunks each.
 const SAMPLED_FILES: usize = 32;
 
-/// The counts of files, and of the chunks that were written.
-#[derive(Debug, Default, serde::Serialize)]
-struct Summary {
-    files_added: u64,
-    files_changed: u64,
-    files_unchanged: u64,
-    files_removed: u64,
-    files_failed: u64,
-    chunks_written: u64,
+/// The namespace of one pass over the files.
+pub(super) struct Destination<'a> {
+    pub(super) name: &'a NamespaceName,
+    pub(super) stored_schema: &'a Value,
+    /// Further namespaces that may have the vectors of its texts.
+    pub(super) relatives: &'a [NamespaceName],
 }
 
-/// Imports the files. Errors: stops at the first that fails, unless invalid ones are skipped; earlier files stay imported.
-pub(super) async fn import(
-    client: &Client,
-    name: &NamespaceName,
-    files: &TextFiles,
-    stored_schema: &Value,
-    args: &ImportArgs,
-) -> Result<()> {
-    // No write may come that would refuse an invalid value.
-    drop(ImportOptions::parse(
-        &args.parameters(None)?.into_iter().collect(),
-    )?);
-    args.encoding
-        .as_deref()
-        .map(Text::in_encoding)
-        .transpose()?;
-    let sizes = ChunkSizes::new(args.chunk_size, args.chunk_overlap)?;
-    let read = |source: &str, path: &Path| -> Result<(ChunkedFile, Option<&str>)> {
-        let (text, encoding) = files.read(path, args.encoding.as_deref())?;
-        Ok((
-            chunks::cut(source, &text, is_markdown(path), sizes),
-            encoding,
-        ))
-    };
-    let mut writer = Writer::new(client, name, stored_schema, args)?;
-    let stored_files = writer.stored_files().await?;
-    let sources = tokio::task::block_in_place(|| {
-        let is_unchanged = |source: &str, path: &Path| {
-            path.is_file()
-                && read(source, path)
-                    .is_ok_and(|(file, _)| is_current(stored_files.get(source), &file))
-        };
-        Matcher::new(files, args.moved, &is_unchanged)?.pair(&stored_files)
-    })?;
-    if let Some(source) = sources
-        .files
-        .keys()
-        .find(|source| stored_files.contains_key(*source))
-    {
-        writer.check_text_attribute(source).await?;
+/// An import, with what it keeps from one pass to the next.
+pub(super) struct Importer<'a> {
+    client: &'a Client,
+    args: &'a ImportArgs,
+    sizes: ChunkSizes,
+    /// With the name of its model.
+    chunker: Option<(Option<String>, Chunker)>,
+    versions: Versions,
+    pub(super) notes: Notes,
+}
+
+/// The state of one pass.
+struct Pass<'a> {
+    files: &'a TextFiles,
+    reader: DocumentReader,
+    model: Option<String>,
+    stored_files: StoredFiles,
+    /// The documents that were read for the sample, with their digests.
+    read_ahead: BTreeMap<&'a Path, Result<(Document, String)>>,
+    unread: UnreadTexts,
+    summary: Summary,
+}
+
+impl<'a> Importer<'a> {
+    /// Errors: `InvalidRequest` for the arguments.
+    pub(super) fn new(client: &'a Client, args: &'a ImportArgs) -> Result<Self> {
+        args.encoding
+            .as_deref()
+            .map(Text::in_encoding)
+            .transpose()?;
+        let sizes = ChunkSizes::new(args.chunk_size, args.chunk_overlap);
+        Ok(Self {
+            client,
+            args,
+            sizes: sizes.map_err(|error| error.within("--chunk-overlap"))?,
+            chunker: None,
+            versions: Versions::default(),
+            notes: Notes::new(),
+        })
     }
-    let sample = || {
-        let (mut sample, step) = (
-            TextSample::default(),
-            sources.files.len() / SAMPLED_FILES + 1,
-        );
-        let files = sources.files.iter().step_by(step);
-        // An unreadable file is reported when its turn comes.
-        for (file, _) in files.filter_map(|(source, path)| read(source, path).ok()) {
-            let chunks = file
-                .chunks
-                .iter()
-                .take(SAMPLED_FILES.div_ceil(sources.files.len()));
-            chunks.for_each(|chunk| sample.add(&chunk.text));
+
+    /// Brings a namespace up to date. Outdated chunks go last, and only if `may_delete`, so that a text which has moved keeps its
+    /// vector. A file that cannot be read stops nothing.
+    ///
+    /// Errors: `InvalidRequest` for the arguments or the namespace; those of the server. Earlier files stay imported.
+    pub(super) async fn run(
+        &mut self,
+        files: &TextFiles,
+        destination: &Destination<'_>,
+        may_delete: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Summary> {
+        let mut args = self.args.clone();
+        args.declare_embedding(destination.stored_schema);
+        // No write may come that would refuse an invalid value.
+        drop(ImportOptions::parse(
+            &args.parameters(None)?.into_iter().collect(),
+        )?);
+        let mut attributes = Attributes::new(destination, &args)?;
+        let mut writer = Writer::new(self.client, destination, &args);
+        let mut pass = Pass {
+            files,
+            reader: args.reader(files.is_single()),
+            model: attributes.model(),
+            stored_files: writer.stored_files().await?,
+            read_ahead: BTreeMap::new(),
+            unread: UnreadTexts::default(),
+            summary: Summary::default(),
+        };
+        let options = format!("{} {} {:?}", self.sizes.max, self.sizes.overlap, pass.model);
+        self.versions.begin(options, &files.paths);
+        let sources = block_in_place(|| self.pair(&pass))?;
+        if let Some(source) = sources
+            .files
+            .keys()
+            .find(|source| pass.stored_files.contains_key(*source))
+        {
+            writer.check_text_attribute(source).await?;
+        }
+        let due_files =
+            block_in_place(|| self.find_due_files(&mut pass, &sources, &mut attributes));
+        if attributes.needs_analysis() {
+            let note =
+                attributes.choose_analysis(&block_in_place(|| self.sample(&mut pass, &due_files)));
+            if !args.json && !due_files.is_empty() {
+                self.notes.tell(&note);
+            }
+        }
+        writer.declare(attributes.declarations()).await?;
+        writer.update_roots(&sources, &pass.stored_files).await?;
+        self.notes.show_progress(due_files.len());
+        for (source, path) in due_files {
+            self.notes
+                .bar
+                .set_message(format!("{} chunks", pass.summary.chunks_written));
+            self.import_file(
+                &mut pass,
+                (source, path),
+                sources.roots.get(source),
+                &attributes,
+                &mut writer,
+            )
+            .await?;
+            self.notes.bar.inc(1);
+        }
+        self.notes.bar.finish_and_clear();
+        let pruned_sources = sources.missing.iter().filter(|_| args.prunes());
+        let excluded_sources = sources.excluded.iter().filter(|_| args.prunes_excluded());
+        for source in pruned_sources
+            .chain(excluded_sources)
+            .chain(&sources.duplicates)
+        {
+            writer.remove(source);
+            pass.summary.files_removed += 1;
+        }
+        if writer.has_outdated() && !block_in_place(may_delete) {
+            writer.keep_outdated();
+            (pass.summary.files_removed, pass.summary.has_put_off_deletes) = (0, true);
+        }
+        writer.finish().await?;
+        pass.unread
+            .notes()
+            .iter()
+            .for_each(|note| self.notes.tell(note));
+        self.notes.tell_kept_files(&sources, files, &args);
+        let mut summary = pass.summary;
+        let n_read = summary.files_added
+            + summary.files_changed
+            + summary.files_unchanged
+            + summary.files_removed;
+        if n_read == 0
+            && summary.files_failed as usize + files.n_unknown > 0
+            && args.on_error != "skip"
+        {
+            summary
+                .failure
+                .get_or_insert_with(|| Error::invalid("no file was read"));
+        }
+        Ok(summary)
+    }
+
+    fn pair(&self, pass: &Pass<'_>) -> Result<Sources> {
+        let is_unchanged = |source: &str, path: &Path| {
+            let content = path
+                .is_file()
+                .then(|| pass.reader.open(path).ok())
+                .flatten();
+            let stored_file = pass.stored_files.get(source).zip(content);
+            stored_file
+                .is_some_and(|(stored, content)| stored.is_current(&self.versions.digest(&content)))
+        };
+        Matcher::new(pass.files, self.args, &is_unchanged)?.pair(&pass.stored_files)
+    }
+
+    /// Counts the files that need no work, and returns the others, whose front matter it adds to the attributes.
+    fn find_due_files<'s>(
+        &mut self,
+        pass: &mut Pass<'_>,
+        sources: &'s Sources,
+        attributes: &mut Attributes<'_>,
+    ) -> Vec<(&'s String, &'s PathBuf)> {
+        let mut due_files = Vec::new();
+        for (source, path) in &sources.files {
+            let stored_file = pass.stored_files.get(source);
+            // An expiry counts from the last import, so the chunks are written again. They keep their vectors.
+            let is_current = |digest: &str| {
+                self.args.ttl_seconds.is_none()
+                    && stored_file.is_some_and(|file| file.is_current(digest))
+            };
+            let is_done = |versions: &Versions, digest: &str| {
+                is_current(digest)
+                    || versions
+                        .has_failed(path)
+                        .is_some_and(|has_failed| has_failed || stored_file.is_none())
+            };
+            let mut is_due = !self
+                .versions
+                .known_digest(path)
+                .is_some_and(|digest| is_done(&self.versions, digest));
+            // A pipe can be read only once, and a failure is reported when its turn comes.
+            if is_due
+                && Stamp::of(path).is_some()
+                && let Ok((content, digest)) = self.versions.open(&pass.reader, path)
+            {
+                is_due = !is_done(&self.versions, &digest);
+                content
+                    .front_matter()
+                    .into_iter()
+                    .filter(|_| is_due)
+                    .for_each(|found| attributes.survey(&found));
+            }
+            match self.versions.has_failed(path) {
+                _ if is_due => due_files.push((source, path)),
+                Some(true) => pass.summary.files_failed += 1,
+                _ => pass.summary.files_unchanged += 1,
+            }
+        }
+        due_files
+    }
+
+    fn sample<'p>(&mut self, pass: &mut Pass<'p>, files: &[(&String, &'p PathBuf)]) -> TextSample {
+        let (mut sample, chunker) = (TextSample::default(), Chunker::new(self.sizes, None));
+        for (_, path) in files.iter().step_by(files.len() / SAMPLED_FILES + 1) {
+            let outcome = self.read(&pass.reader, path);
+            if let Ok((document, _)) = &outcome {
+                let chunks = chunker.cut(document);
+                let step = chunks
+                    .len()
+                    .div_ceil(SAMPLED_FILES.div_ceil(files.len()))
+                    .max(1);
+                // The first chunk is often a cover.
+                chunks
+                    .iter()
+                    .skip(step / 2)
+                    .step_by(step)
+                    .for_each(|chunk| sample.add(&chunk.text));
+            }
+            pass.read_ahead.insert(path, outcome);
         }
         sample
-    };
-    let note = tokio::task::block_in_place(|| writer.choose_analysis(sample));
-    if let Some(note) = note.filter(|_| !args.json && !sources.files.is_empty()) {
-        eprintln!("  {}", flags::in_message(&note));
     }
-    writer.declare().await?;
-    writer.update_roots(&sources, &stored_files).await?;
-    let (mut summary, bar) = (Summary::default(), progress_bar(sources.files.len()));
-    for (source, path) in &sources.files {
-        bar.set_message(format!("{} chunks", summary.chunks_written));
-        bar.inc(1);
-        let (file, encoding) = match tokio::task::block_in_place(|| read(source, path)) {
+
+    fn read(&mut self, reader: &DocumentReader, path: &Path) -> Result<(Document, String)> {
+        let (content, digest) = self.versions.open(reader, path)?;
+        if let Some(encoding) = content.encoding {
+            self.notes.tell(&format!(
+                "`{}` was read as {encoding} (--encoding)",
+                path.display()
+            ));
+        }
+        Ok((reader.read(content)?, digest))
+    }
+
+    async fn import_file(
+        &mut self,
+        pass: &mut Pass<'_>,
+        (source, path): (&str, &Path),
+        root: Option<&String>,
+        attributes: &Attributes<'_>,
+        writer: &mut Writer<'_>,
+    ) -> Result<()> {
+        let outcome = (pass.read_ahead.remove(path))
+            .unwrap_or_else(|| block_in_place(|| self.read(&pass.reader, path)));
+        let stored_file = pass.stored_files.get(source);
+        let (document, digest) = match outcome {
             Ok(outcome) => outcome,
-            Err(error) if args.on_error == "skip" => {
-                bar.suspend(|| {
-                    eprintln!("elacsym: skipped {}", flags::in_message(error.message()))
-                });
-                summary.files_failed += 1;
-                continue;
+            Err(error) => {
+                if stored_file.is_some() {
+                    self.notes.tell(&format!(
+                        "`{}` keeps the chunks of its last import",
+                        path.display()
+                    ));
+                }
+                self.record_failure(pass, path, error);
+                return Ok(());
             }
-            Err(error) => return writer.send().await.and(Err(error)),
         };
-        if let Some(encoding) = encoding {
-            bar.suspend(|| {
-                eprintln!(
-                    "elacsym: `{}` was read as {encoding} (--encoding)",
-                    path.display()
-                )
-            });
+        let chunker = self.chunker(writer.name(), pass.model.as_deref()).await?;
+        let chunks = block_in_place(|| {
+            let chunks = chunker.cut(&document);
+            chunks
+                .iter()
+                .for_each(|chunk| pass.unread += chunker.check(&chunk.text));
+            chunks
+        });
+        let summary = &mut pass.summary;
+        match stored_file.map(|file: &StoredFile| file.is_current(&digest)) {
+            None if chunks.is_empty() => summary.files_unchanged += 1,
+            None => summary.files_added += 1,
+            Some(true) => summary.files_unchanged += 1,
+            Some(false) => summary.files_changed += 1,
         }
-        let stored_file = stored_files.get(source);
-        if is_current(stored_file, &file) {
-            summary.files_unchanged += 1;
-            // An expiry counts from the last import, so the chunks are written again. They keep their vectors.
-            if args.ttl_seconds.is_none() {
-                continue;
+        summary.chunks_written += chunks.len() as u64;
+        if chunks.is_empty() {
+            self.versions.set_without_chunks(path, false);
+            self.notes
+                .tell(&format!("`{}` has no text", path.display()));
+        }
+        let rows = row::rows(source, &document, chunks, attributes.text_attribute());
+        let (rows, notes) = attributes.complete(rows, &document.front_matter, root, &digest);
+        for note in document.notes.iter().chain(&notes) {
+            self.notes.tell(&format!("`{}`: {note}", path.display()));
+        }
+        writer.add(rows).await?;
+        if stored_file.is_some() {
+            writer.remove_other_versions(source, &digest);
+        }
+        Ok(())
+    }
+
+    /// Nobody knows all the files of a folder, so only a text, or a file that was named alone, fails the command.
+    fn record_failure(&mut self, pass: &mut Pass<'_>, path: &Path, error: Error) {
+        pass.summary.files_failed += 1;
+        // A reader that ran out of time would do so in every pass.
+        self.versions.set_without_chunks(path, true);
+        let is_text = DocumentKind::of(path).is_some_and(DocumentKind::is_prose);
+        let is_fatal =
+            (is_text || pass.files.is_single()) && self.args.on_error != "skip" && !self.args.watch;
+        if is_fatal && pass.summary.failure.is_none() {
+            pass.summary.failure = Some(error);
+        } else {
+            self.notes.tell(&format!("skipped {}", error.chain()));
+        }
+    }
+
+    /// Asks for the limits of the model only once a file needs them, since a server may have to load it first.
+    async fn chunker(&mut self, name: &NamespaceName, model: Option<&str>) -> Result<&Chunker> {
+        let chunker = match self
+            .chunker
+            .take()
+            .filter(|(known_model, _)| known_model.as_deref() == model)
+        {
+            Some((_, chunker)) => chunker,
+            None => Chunker::new(self.sizes, self.gauge(name, model).await?),
+        };
+        Ok(&self.chunker.insert((model.map(str::to_owned), chunker)).1)
+    }
+
+    async fn gauge(
+        &mut self,
+        name: &NamespaceName,
+        model: Option<&str>,
+    ) -> Result<Option<InputGauge>> {
+        let Some(model) = model else {
+            return Ok(None);
+        };
+        match super::writer::call(self.client, name, NamespaceCall::ModelInput { model }).await {
+            Ok(response) => {
+                let input: ModelInput = serde_json::from_value(response).map_err(|error| {
+                    Error::unavailable("expected the limits of a model").with_source(error)
+                })?;
+                block_in_place(|| InputGauge::new(input.into())).map(Some)
             }
-        } else if stored_file.is_none() {
-            summary.files_added += 1;
-        } else {
-            summary.files_changed += 1;
+            Err(error) if error.kind() == ErrorKind::NotFound || self.args.dry_run => {
+                self.notes.tell(&format!(
+                    "chunks may be too long for `{model}`, whose limits are unknown: {}",
+                    error.message()
+                ));
+                Ok(None)
+            }
+            Err(error) => Err(error),
         }
-        summary.chunks_written += file.chunks.len() as u64;
-        writer
-            .add(file, sources.roots.get(source), stored_file.is_none())
-            .await?;
-    }
-    let pruned_sources = sources.missing.iter().filter(|_| args.prune);
-    for source in pruned_sources.chain(&sources.duplicates) {
-        writer.remove(source).await?;
-        summary.files_removed += 1;
-    }
-    writer.send().await?;
-    bar.finish_and_clear();
-    print(name, &summary, args);
-    print_kept_files(&sources, files, args);
-    Ok(())
-}
-
-/// Whether the namespace has all chunks of a file, and no others.
-fn is_current(stored_file: Option<&StoredFile>, file: &ChunkedFile) -> bool {
-    let n_chunks = file.chunks.len() as u64;
-    let stored_versions = stored_file.into_iter().flat_map(|stored| &stored.versions);
-    stored_versions.eq((n_chunks > 0).then_some((&file.digest, &n_chunks)))
-}
-
-fn progress_bar(n_files: usize) -> ProgressBar {
-    let bar = ProgressBar::new(n_files as u64);
-    if let Ok(style) = ProgressStyle::with_template("{bar:30} {pos}/{len} files, {msg}, {eta} left")
-    {
-        bar.set_style(style);
-    }
-    bar
-}
-
-fn print(name: &NamespaceName, summary: &Summary, args: &ImportArgs) {
-    let Summary {
-        files_added,
-        files_changed,
-        files_unchanged,
-        files_removed,
-        chunks_written,
-        ..
-    } = summary;
-    if args.json {
-        println!("{}", json!(summary));
-    } else {
-        let verb = if args.dry_run {
-            "would be written"
-        } else {
-            "written"
-        };
-        println!(
-            "files: {files_added} new, {files_changed} changed, {files_unchanged} unchanged, {files_removed} removed; chunks {verb} to `{name}`: {chunks_written}"
-        );
-    }
-}
-
-/// Tells of the chunks that stay though their files may be gone.
-fn print_kept_files(sources: &Sources, files: &TextFiles, args: &ImportArgs) {
-    if !args.prune && !sources.missing.is_empty() {
-        eprintln!(
-            "  files that are gone, and whose chunks --prune would delete: {}",
-            sources.missing.len()
-        );
-    }
-    if args.prune && files.scopes.is_empty() {
-        eprintln!(
-            "  --prune found nothing to look through: name a folder, or put the pattern in quotes"
-        );
-    }
-    if args.prune && !sources.elsewhere.is_empty() {
-        eprintln!(
-            "  --prune kept files that are not here, but still in the folder that they were imported from: {}",
-            enumerate(sources.elsewhere.iter())
-        );
-    }
-    if args.prune && !sources.doubtful.is_empty() {
-        eprintln!(
-            "  --prune kept files that seem to have been imported in another folder; if they are gone from this one, add --moved: {}",
-            enumerate(sources.doubtful.iter())
-        );
     }
 }

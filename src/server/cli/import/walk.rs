@@ -1,5 +1,5 @@
 //! The files below a folder or behind a pattern, by one set of rules: regular files only, no hidden name unless the pattern spells
-//! its dot, no folder twice, and no link out of the folder in silence.
+//! its dot, no folder twice, and no link out of the folder in silence. A walk for documents also follows `rules.rs`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::{OsStr, OsString};
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use glob::{MatchOptions, Pattern};
 
 use super::location::unreadable_error;
+use super::rules::{Patterns, Rules};
 use crate::error::Result;
 
 /// Entries that a note names.
@@ -49,6 +50,14 @@ pub(super) enum Oddity {
     LinkAbove,
     NoRegularFile,
     Unreadable,
+    Hidden,
+    Ignored,
+    Generated,
+    Excluded,
+    NotIncluded,
+    UnknownFormat,
+    Table,
+    Binary,
 }
 
 /// The outcome of a walk.
@@ -61,6 +70,19 @@ pub(super) struct Walk {
 
 fn is_hidden(name: &OsStr) -> bool {
     name.as_encoded_bytes().starts_with(b".")
+}
+
+/// Whether a hidden entry is one that nobody misses.
+fn is_housekeeping(name: &OsStr) -> bool {
+    [
+        ".git",
+        ".gitignore",
+        ".gitattributes",
+        ".ignore",
+        ".DS_Store",
+    ]
+    .iter()
+    .any(|known| name == *known)
 }
 
 impl Step {
@@ -91,7 +113,7 @@ impl Step {
         }
     }
 
-    /// The names that match in a folder, sorted.
+    /// The names in a folder that may match, sorted.
     fn names_in(&self, folder: &Path) -> io::Result<Vec<OsString>> {
         if let Self::Name(name) = self {
             let is_present = folder.join(name).symlink_metadata().is_ok();
@@ -99,7 +121,6 @@ impl Step {
         }
         let names = folder.read_dir()?.map(|entry| Ok(entry?.file_name()));
         let mut names = names.collect::<io::Result<Vec<OsString>>>()?;
-        names.retain(|name| self.matches(name));
         names.sort();
         Ok(names)
     }
@@ -176,11 +197,12 @@ impl Scope {
     }
 
     /// Lists the files. Errors: `Unavailable` if a part of a folder cannot be listed; a pattern passes over it, as in a shell.
-    pub(super) fn walk(&self, links: OutwardLinks) -> Result<Walk> {
+    pub(super) fn walk(&self, links: OutwardLinks, patterns: Option<&Patterns>) -> Result<Walk> {
         let mut walk = Walk::default();
         let Some(root) = self.real_folder().filter(|root| root.is_dir()) else {
             return Ok(walk);
         };
+        let mut rules = patterns.map(|patterns| Rules::new(patterns, &root));
         let (mut seen, mut pending) = (BTreeSet::new(), VecDeque::from([(PathBuf::new(), 0)]));
         while let Some((folder, position)) = pending.pop_front() {
             let step = &self.steps[position];
@@ -200,12 +222,29 @@ impl Scope {
             let repeats = matches!(step, Step::AnyFolders);
             let next_position = position + usize::from(!repeats);
             let wants_files = next_position == self.steps.len();
-            for path in names.into_iter().map(|name| folder.join(name)) {
+            for name in names {
+                if !step.matches(&name) {
+                    if rules.is_some() && !self.is_pattern && !is_housekeeping(&name) {
+                        walk.note(Oddity::Hidden, self.folder.join(&folder).join(name));
+                    }
+                    continue;
+                }
+                let path = folder.join(name);
                 let (entry, label) = (root.join(&path), self.folder.join(&path));
                 if entry.is_dir() == wants_files {
                     continue;
                 }
-                if wants_files && !entry.is_file() {
+                // A name that the pattern spells out is not ignored.
+                let broken_rule = rules.as_mut().and_then(|rules| {
+                    let ignored = (!matches!(step, Step::Name(_)))
+                        .then(|| rules.check_ignored(&entry, !wants_files));
+                    ignored
+                        .flatten()
+                        .or_else(|| rules.patterns.check([&path, &label], !wants_files))
+                });
+                if let Some(oddity) = broken_rule {
+                    walk.note(oddity, label);
+                } else if wants_files && !entry.is_file() {
                     walk.note(Oddity::NoRegularFile, label);
                 } else if entry.is_symlink() && !walk.admits_link(&root, &entry, label, links) {
                     continue;
@@ -256,9 +295,9 @@ impl Walk {
         is_admitted
     }
 
-    /// Prints a line for each kind of oddity.
-    pub(super) fn tell(&self) {
-        for (oddity, labels) in &self.oddities {
+    /// A line for each kind of oddity.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        self.oddities.iter().map(|(oddity, labels)| {
             let description = match oddity {
                 Oddity::OutwardLink => {
                     "left out links to something hidden or outside the folder, which --follow-links reads"
@@ -267,12 +306,17 @@ impl Walk {
                 Oddity::LinkAbove => "left out links to a folder above",
                 Oddity::NoRegularFile => "left out pipes, devices and broken links",
                 Oddity::Unreadable => "left out entries that cannot be read",
+                Oddity::Hidden => "left out hidden entries, which are read only by name",
+                Oddity::Ignored => "left out what .gitignore or .ignore names, which --no-ignore reads",
+                Oddity::Generated => "left out dependencies, caches and generated files, which --no-ignore reads",
+                Oddity::Excluded => "left out what --exclude names",
+                Oddity::NotIncluded => "left out what --include does not name",
+                Oddity::UnknownFormat => "left out files of other formats, which --convert or, if they are text, --include reads",
+                Oddity::Table => "left out tables, which are imported by name, or as text by --include",
+                Oddity::Binary => "left out binary files, which --convert reads",
             };
-            eprintln!(
-                "elacsym: {description}: {}",
-                enumerate(labels.iter().map(|label| label.display()))
-            );
-        }
+            format!("{description}: {}", enumerate(labels.iter().map(|label| label.display())))
+        })
     }
 }
 

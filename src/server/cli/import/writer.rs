@@ -3,121 +3,91 @@
 use std::collections::BTreeMap;
 
 use backon::Retryable;
+use elacsym_api::chunks::row::{CHUNK_COUNT, ROOT};
 use futures::StreamExt;
 use serde_json::{Map, Value, json};
 
 use super::arguments::ImportArgs;
-use super::chunks::ChunkedFile;
+use super::attributes::text_attribute;
 use super::sources::{Sources, StoredFile, StoredFiles};
+use super::texts::Destination;
 use super::transfer::BACKOFF;
+use super::vectors::StoredVectors;
 use crate::cli::client::{Client, ImportCall, NamespaceCall, sleep};
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::language::TextSample;
-use crate::types::{Language, NamespaceName};
+use crate::types::NamespaceName;
 
-/// The attribute with the folder that a relative source starts from.
-const ROOT: &str = "source_root";
-/// The attributes of a chunk besides its text.
-const OWN_ATTRIBUTES: [(&str, &str); 5] = [
-    ("source", "string"),
-    (ROOT, "string"),
-    ("line", "uint"),
-    ("chunk", "uint"),
-    ("digest", "string"),
-];
-/// Chunks of one write. A local model embeds them in seconds, well within the time limit of a request.
-const CHUNKS_PER_WRITE: usize = 64;
+/// Chunks of one write with a model. A local one embeds them in seconds, well within the time limit of a request.
+const EMBEDDED_CHUNKS_PER_WRITE: usize = 64;
+/// Chunks of any other write, and files whose chunks one write deletes.
+const CHUNKS_PER_WRITE: usize = 256;
 const GROUPS_PER_PAGE: usize = 1_000;
 
 /// Collects changes, and sends them in writes.
 pub(super) struct Writer<'a> {
     client: &'a Client,
     name: &'a NamespaceName,
+    relatives: &'a [NamespaceName],
     text_attribute: &'a str,
-    /// Whether `--schema` decides on the full-text search of that attribute.
-    is_text_declared: bool,
     schema: Map<String, Value>,
     stored_schema: &'a Value,
     args: &'a ImportArgs,
-    rows: Vec<Value>,
-    /// Filters for the chunks that are outdated once `rows` are stored.
+    vectors: Option<StoredVectors<'a>>,
+    rows: Vec<Map<String, Value>>,
+    /// Filters for the chunks that are outdated once all rows are stored.
     outdated: Vec<Value>,
 }
 
+/// Makes a call, again while the server is unavailable.
+pub(super) async fn call(
+    client: &Client,
+    name: &NamespaceName,
+    call: NamespaceCall<'_>,
+) -> Result<Value> {
+    let send = || client.call_namespace(name, call);
+    send.retry(BACKOFF)
+        .sleep(sleep)
+        .when(|error| error.kind() == ErrorKind::Unavailable)
+        .await
+}
+
 impl<'a> Writer<'a> {
-    /// Errors: `InvalidRequest` for the arguments, or for a namespace with other ids.
     pub(super) fn new(
         client: &'a Client,
-        name: &'a NamespaceName,
-        stored_schema: &'a Value,
+        destination: &Destination<'a>,
         args: &'a ImportArgs,
-    ) -> Result<Self> {
-        let text_attribute = args.embed.as_deref().unwrap_or("text");
-        if text_attribute == "id"
-            || OWN_ATTRIBUTES
-                .iter()
-                .any(|(name, _)| *name == text_attribute)
-        {
-            return Err(Error::invalid(format!(
-                "--embed: chunks use `{text_attribute}` for their position: name another, such as `text`"
-            )));
-        }
-        if let Some(kind) = stored_schema["id"]["type"]
-            .as_str()
-            .filter(|kind| *kind != "string")
-        {
-            return Err(Error::invalid(format!(
-                "`{name}` has ids of type {kind}, and chunks need strings: name another namespace"
-            )));
-        }
-        let mut schema = args.declarations(None)?.unwrap_or_default();
-        let declaration = schema.get(text_attribute);
-        let is_text_declared = declaration.is_some_and(|declaration| {
-            args.embed.is_none() || declaration.get("full_text_search").is_some()
-        });
-        let own_attributes = OWN_ATTRIBUTES.map(|(name, kind)| (name, Value::from(kind)));
-        let defaults = own_attributes.into_iter().chain([
-            ("id", "string".into()),
-            (text_attribute, json!({"type": "string"})),
-        ]);
-        for (name, declaration) in defaults.filter(|(name, _)| stored_schema[name].is_null()) {
-            schema.entry(name).or_insert(declaration);
-        }
-        Ok(Self {
+    ) -> Self {
+        Self {
             client,
-            name,
-            text_attribute,
-            is_text_declared,
-            schema,
-            stored_schema,
+            name: destination.name,
+            relatives: destination.relatives,
+            text_attribute: text_attribute(args),
+            schema: Map::new(),
+            stored_schema: destination.stored_schema,
             args,
+            vectors: None,
             rows: Vec::new(),
             outdated: Vec::new(),
-        })
-    }
-
-    /// Has a new text attribute indexed for full-text search in the language of a sample, unless the user has declared it. Returns
-    /// the note on that.
-    pub(super) fn choose_analysis(
-        &mut self,
-        sample: impl FnOnce() -> TextSample,
-    ) -> Option<String> {
-        let name = self.text_attribute;
-        if !self.stored_schema[name].is_null() || self.is_text_declared {
-            return None;
         }
-        // The default model knows English.
-        let choice = sample().choose(Some(Language::English));
-        self.schema.get_mut(name)?["full_text_search"] = choice.to_json();
-        Some(choice.note(name))
     }
 
-    async fn call(&self, call: NamespaceCall<'_>) -> Result<Value> {
-        let send = || self.client.call_namespace(self.name, call);
-        send.retry(BACKOFF)
-            .sleep(sleep)
-            .when(|error| error.kind() == ErrorKind::Unavailable)
-            .await
+    pub(super) fn name(&self) -> &'a NamespaceName {
+        self.name
+    }
+
+    async fn call(&self, request: NamespaceCall<'_>) -> Result<Value> {
+        call(self.client, self.name, request).await
+    }
+
+    fn is_embedded(&self) -> bool {
+        let declarations = [
+            self.schema.get(self.text_attribute),
+            self.stored_schema.get(self.text_attribute),
+        ];
+        declarations
+            .into_iter()
+            .flatten()
+            .any(|options| !options["embed"].is_null())
     }
 
     /// The fields that every write has.
@@ -135,7 +105,11 @@ impl<'a> Writer<'a> {
             return Ok(files);
         }
         let mut keys = vec!["source", "digest"];
-        keys.extend(self.stored_schema.get(ROOT).map(|_| ROOT));
+        keys.extend(
+            [ROOT, CHUNK_COUNT]
+                .into_iter()
+                .filter(|name| !self.stored_schema[name].is_null()),
+        );
         let mut cursor = Value::Bool(true);
         while !cursor.is_null() {
             let body = json!({"aggregate_by": {"count": ["Count"]}, "group_by": keys, "limit": GROUPS_PER_PAGE, "cursor": cursor});
@@ -155,8 +129,9 @@ impl<'a> Writer<'a> {
                 // An interrupted import may have given the root to only some chunks.
                 file.root
                     .take_if(|earlier_root| Some(&*earlier_root) != root.as_ref());
-                *file.versions.entry(digest.to_owned()).or_default() +=
-                    group["count"].as_u64().unwrap_or_default();
+                let (n_stored, n_chunks) = file.versions.entry(digest.to_owned()).or_default();
+                *n_stored += group["count"].as_u64().unwrap_or_default();
+                *n_chunks = group[CHUNK_COUNT].as_u64();
             }
             cursor = page["next_cursor"].take();
         }
@@ -217,57 +192,65 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Adds a file. Its old chunks go with the last of the new ones, so a search always finds one version or both.
-    pub(super) async fn add(
-        &mut self,
-        file: ChunkedFile,
-        root: Option<&String>,
-        is_new: bool,
-    ) -> Result<()> {
-        let ChunkedFile {
-            source,
-            digest,
-            chunks,
-        } = file;
-        for (number, chunk) in chunks.into_iter().enumerate() {
-            if self.rows.len() == CHUNKS_PER_WRITE {
-                self.send().await?;
+    /// Adds the chunks of a file.
+    pub(super) async fn add(&mut self, rows: Vec<Map<String, Value>>) -> Result<()> {
+        let rows_max = if self.is_embedded() {
+            EMBEDDED_CHUNKS_PER_WRITE
+        } else {
+            CHUNKS_PER_WRITE
+        };
+        for row in rows {
+            if self.rows.len() == rows_max {
+                self.send(&[]).await?;
             }
-            let mut row = json!({"id": chunk.id, "source": source, ROOT: root, "line": chunk.line, "chunk": number, "digest": digest});
-            row[self.text_attribute] = chunk.text.into();
             self.rows.push(row);
         }
-        if is_new {
-            return Ok(());
-        }
-        self.remove_matches(json!([
+        Ok(())
+    }
+
+    /// Has the chunks of a source deleted at the end, if they have another digest. A search always finds one version or both.
+    pub(super) fn remove_other_versions(&mut self, source: &str, digest: &str) {
+        self.outdated.push(json!([
             "And",
             [["source", "Eq", source], ["digest", "NotEq", digest]]
-        ]))
-        .await
+        ]));
     }
 
-    /// Removes all chunks of a source.
-    pub(super) async fn remove(&mut self, source: &str) -> Result<()> {
-        self.remove_matches(json!(["source", "Eq", source])).await
+    /// Has all chunks of a source deleted at the end.
+    pub(super) fn remove(&mut self, source: &str) {
+        self.outdated.push(json!(["source", "Eq", source]));
     }
 
-    async fn remove_matches(&mut self, filter: Value) -> Result<()> {
-        self.outdated.push(filter);
-        if self.outdated.len() < CHUNKS_PER_WRITE {
-            return Ok(());
+    pub(super) fn has_outdated(&self) -> bool {
+        !self.outdated.is_empty()
+    }
+
+    /// Leaves the outdated chunks to a later import.
+    pub(super) fn keep_outdated(&mut self) {
+        self.outdated.clear();
+    }
+
+    /// Sends the last rows, and deletes the outdated chunks.
+    pub(super) async fn finish(&mut self) -> Result<()> {
+        for filters in std::mem::take(&mut self.outdated).chunks(CHUNKS_PER_WRITE) {
+            self.send(filters).await?;
         }
-        self.send().await
+        self.send(&[]).await
     }
 
-    /// Sends what has been collected. A write deletes before it upserts, so a chunk that stays is written again.
-    pub(super) async fn send(&mut self) -> Result<()> {
-        let (rows, outdated) = (
-            std::mem::take(&mut self.rows),
-            std::mem::take(&mut self.outdated),
-        );
+    /// Sends the collected rows. A write deletes before it upserts, so a chunk that stays is written again.
+    async fn send(&mut self, outdated: &[Value]) -> Result<()> {
+        let mut rows = std::mem::take(&mut self.rows);
         if self.args.dry_run || (rows.is_empty() && outdated.is_empty()) {
             return Ok(());
+        }
+        if self.vectors.is_none() && self.is_embedded() && !rows.is_empty() {
+            self.vectors =
+                StoredVectors::find(self.client, self.name, self.relatives, self.text_attribute)
+                    .await?;
+        }
+        if let Some(vectors) = &self.vectors {
+            vectors.fill(self.client, &mut rows).await?;
         }
         let mut body = self.declarations();
         if !rows.is_empty() {
@@ -284,8 +267,9 @@ impl<'a> Writer<'a> {
         self.call(NamespaceCall::Write(&body)).await.map(drop)
     }
 
-    /// Applies the options that concern the whole namespace, even if no file has changed. A dry run only checks them.
-    pub(super) async fn declare(&self) -> Result<()> {
+    /// Sets the schema of all writes, and applies the options that concern the whole namespace, even if no file has changed. A dry run only checks them.
+    pub(super) async fn declare(&mut self, schema: Map<String, Value>) -> Result<()> {
+        self.schema = schema;
         let (args, stored_text) = (self.args, &self.stored_schema[self.text_attribute]);
         let starts_embedding =
             args.embed.is_some() && !stored_text.is_null() && stored_text["embed"].is_null();

@@ -1,0 +1,101 @@
+//! Finds stored vectors for the texts of new chunks, so that a model never sees a text that has only moved.
+
+use std::collections::BTreeMap;
+
+use elacsym_api::chunks::row::TEXT_DIGEST;
+use serde_json::{Map, Value, json};
+
+use super::writer::call;
+use crate::cli::client::{Client, NamespaceCall};
+use crate::error::{ErrorKind, Result};
+use crate::types::NamespaceName;
+
+/// The namespaces whose texts one model has embedded.
+pub(super) struct StoredVectors<'a> {
+    text_attribute: &'a str,
+    vector_attribute: String,
+    namespaces: Vec<&'a NamespaceName>,
+}
+
+/// A failure that only costs calls to the model: the key may not read, or a relative was deleted.
+fn or_null(outcome: Result<Value>) -> Result<Value> {
+    match outcome {
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::Unauthenticated
+            ) =>
+        {
+            Ok(Value::Null)
+        }
+        outcome => outcome,
+    }
+}
+
+impl<'a> StoredVectors<'a> {
+    /// Finds those among a namespace and its relatives that embed like it; `None` if it does not embed yet.
+    pub(super) async fn find(
+        client: &Client,
+        name: &'a NamespaceName,
+        relatives: &'a [NamespaceName],
+        text_attribute: &'a str,
+    ) -> Result<Option<Self>> {
+        let schema = or_null(call(client, name, NamespaceCall::Schema).await)?;
+        let embedding = &schema[text_attribute]["embed"];
+        let Some(vector_attribute) = embedding["attribute"]
+            .as_str()
+            .filter(|_| !schema[TEXT_DIGEST].is_null())
+        else {
+            return Ok(None);
+        };
+        let mut namespaces = vec![name];
+        for relative in relatives {
+            let other = or_null(call(client, relative, NamespaceCall::Schema).await)?;
+            let is_alike =
+                other[text_attribute]["embed"] == *embedding && !other[TEXT_DIGEST].is_null();
+            namespaces.extend(is_alike.then_some(relative));
+        }
+        Ok(Some(Self {
+            text_attribute,
+            vector_attribute: vector_attribute.to_owned(),
+            namespaces,
+        }))
+    }
+
+    /// Gives rows the vectors that are stored for their texts.
+    pub(super) async fn fill(
+        &self,
+        client: &Client,
+        rows: &mut [Map<String, Value>],
+    ) -> Result<()> {
+        let (text, vector) = (self.text_attribute, self.vector_attribute.as_str());
+        for name in &self.namespaces {
+            let digests = Vec::from_iter(
+                rows.iter()
+                    .filter(|row| !row.contains_key(vector))
+                    .map(|row| &row[TEXT_DIGEST]),
+            );
+            if digests.is_empty() {
+                break;
+            }
+            let body = json!({
+                "rank_by": ["id", "asc"], "filters": [TEXT_DIGEST, "In", digests], "include_attributes": [TEXT_DIGEST, text, vector],
+                "limit": {"total": digests.len(), "per": {"attributes": [TEXT_DIGEST], "limit": 1}},
+            });
+            let response = or_null(call(client, name, NamespaceCall::Query(&body)).await)?;
+            // By the text itself, which a patch may have changed without its digest.
+            let found = response["rows"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|row| !row[vector].is_null());
+            let by_text = BTreeMap::from_iter(found.map(|row| (row[text].as_str(), &row[vector])));
+            for row in rows.iter_mut() {
+                if let Some(found) = by_text.get(&row[text].as_str()).copied().cloned() {
+                    row.entry(vector).or_insert(found);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,219 @@
+//! Follows the documents of an import: with `--watch` as they change, and with `--git` from one branch to another.
+//!
+//! It looks at the files again and again. Unlike notifications, that loses no change, and works on every file system.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+use tokio::task::block_in_place;
+
+use super::arguments::ImportArgs;
+use super::git::{self, Checkout};
+use super::summary::Summary;
+use super::text_files::TextFiles;
+use super::texts::{Destination, Importer};
+use super::versions::Stamp;
+use super::walk::Scope;
+use super::{flags, stored_schema};
+use crate::cli::client::Client;
+use crate::error::{Error, ErrorKind, Result};
+use crate::runtime::SystemClock;
+use crate::runtime::clock::sleep_ms;
+use crate::types::{Clock, NamespaceName};
+
+/// The least pause between two looks at the files, milliseconds.
+const PAUSE_MS_MIN: u64 = 250;
+/// The pause as a multiple of the time that a look takes, which bounds its share of a core.
+const PAUSE_FACTOR: u64 = 20;
+/// The pause after a failure that may pass, milliseconds.
+const RETRY_MS: u64 = 5_000;
+/// The times in a row that a pass, or its deletes, wait for files that keep changing.
+const DEFERRALS_MAX: u32 = 8;
+
+/// The receiver of the outcome of each pass that has changed something or failed, and of the first.
+pub(in crate::cli) type Report<'a> = &'a (dyn Fn(Result<String, &Error>) + Sync);
+
+/// The files and the branch at one moment.
+#[derive(Debug, PartialEq, Eq)]
+struct Snapshot {
+    stamps: Vec<(PathBuf, Option<Stamp>)>,
+    branch: Option<String>,
+}
+
+struct Follower<'a> {
+    client: &'a Client,
+    args: &'a ImportArgs,
+    name: &'a NamespaceName,
+    importer: Importer<'a>,
+    /// The passes in a row that have left their deletes to the next.
+    n_deferrals: u32,
+}
+
+/// The places to look at.
+struct Places<'a> {
+    args: &'a ImportArgs,
+    arguments: &'a [PathBuf],
+    repository: Option<PathBuf>,
+}
+
+/// Blocks. Errors: `InvalidRequest` for a table, or for a folder that is gone; `Unavailable`.
+fn look(places: &Places<'_>, is_first: bool) -> Result<(TextFiles, Snapshot)> {
+    let mut arguments = places.arguments.to_vec();
+    // Another branch may lack a folder. Without git, it may be on a disk that is not mounted.
+    if places.repository.is_some() && !is_first {
+        arguments.retain(|path| {
+            path.exists() || Scope::of(path).is_some_and(|scope| scope.real_folder().is_some())
+        });
+    }
+    let (files, tables) = TextFiles::find(&arguments, places.args)?;
+    if let Some(table) = tables.first() {
+        return Err(Error::invalid(format!(
+            "--watch and --git apply only to documents, found `{}`: import tables without them",
+            table.display()
+        )));
+    }
+    let snapshot = Snapshot {
+        stamps: files
+            .paths
+            .iter()
+            .map(|path| (path.clone(), Stamp::of(path)))
+            .collect(),
+        branch: places
+            .repository
+            .as_deref()
+            .map(git::current_branch)
+            .transpose()?,
+    };
+    Ok((files, snapshot))
+}
+
+/// Imports the documents, and with `--watch` goes on for ever. Errors: those of the first pass.
+pub(in crate::cli) async fn follow(
+    client: &Client,
+    args: &ImportArgs,
+    report: Report<'_>,
+) -> Result<()> {
+    let (name, arguments) = args.namespace_and_files()?;
+    flags::check_effects(args, &[], true)?;
+    let mut follower = Follower {
+        client,
+        args,
+        name: &name,
+        importer: Importer::new(client, args)?,
+        n_deferrals: 0,
+    };
+    let repository = arguments
+        .first()
+        .filter(|_| args.git)
+        .map(|argument| git::repository_of(argument));
+    let places = &Places {
+        args,
+        arguments,
+        repository: repository.transpose()?,
+    };
+    let (files, mut seen) = block_in_place(|| look(places, true))?;
+    let mut is_due = seen.has_recent_files();
+    let (summary, line, _) = follower.pass(&files, &seen, places).await?;
+    report(Ok(line));
+    if !args.watch {
+        return summary.failure.map_or(Ok(()), Err);
+    }
+    summary
+        .failure
+        .iter()
+        .for_each(|failure| report(Err(failure)));
+    is_due |= summary.has_put_off_deletes;
+    let (clock, mut pause_ms, mut n_changes, mut last_error) =
+        (SystemClock::default(), PAUSE_MS_MIN, 0, None);
+    loop {
+        sleep_ms(pause_ms).await;
+        let began_ms = clock.monotonic_ms();
+        let found = block_in_place(|| look(places, false));
+        pause_ms = PAUSE_MS_MIN.max(PAUSE_FACTOR * (clock.monotonic_ms() - began_ms));
+        let outcome = match found {
+            Ok((_, snapshot)) if snapshot == seen && !is_due => continue,
+            // A checkout or a copy may be under way.
+            Ok((_, snapshot)) if snapshot != seen && n_changes < DEFERRALS_MAX => {
+                (seen, is_due, n_changes, pause_ms) = (snapshot, true, n_changes + 1, PAUSE_MS_MIN);
+                continue;
+            }
+            Ok((files, snapshot)) => {
+                (is_due, n_changes, seen) = (snapshot.has_recent_files(), 0, snapshot);
+                follower.pass(&files, &seen, places).await
+            }
+            Err(error) => Err(error),
+        };
+        match outcome {
+            Ok((summary, line, has_switched)) => {
+                is_due |= summary.has_put_off_deletes;
+                if last_error.take().is_some() || summary.has_changes() || has_switched {
+                    report(Ok(line));
+                }
+            }
+            Err(error) => {
+                if last_error.replace(error.chain()) != Some(error.chain()) {
+                    report(Err(&error));
+                }
+                // An invalid request would fail again until a file changes.
+                if error.kind() != ErrorKind::InvalidRequest {
+                    (is_due, pause_ms) = (true, RETRY_MS);
+                }
+            }
+        }
+    }
+}
+
+impl Snapshot {
+    fn has_recent_files(&self) -> bool {
+        self.stamps
+            .iter()
+            .any(|(_, stamp)| stamp.is_some_and(|stamp| stamp.is_recent()))
+    }
+}
+
+impl Follower<'_> {
+    /// Returns the summary, its line, and whether the alias has moved.
+    async fn pass(
+        &mut self,
+        files: &TextFiles,
+        snapshot: &Snapshot,
+        places: &Places<'_>,
+    ) -> Result<(Summary, String, bool)> {
+        let (client, args) = (self.client, self.args);
+        self.importer.notes.begin_pass();
+        files
+            .notes
+            .iter()
+            .for_each(|note| self.importer.notes.tell(note));
+        let checkout = match &snapshot.branch {
+            Some(branch) => Some(Checkout::open(client, self.name, branch).await?),
+            None => None,
+        };
+        let name = checkout
+            .as_ref()
+            .map_or(self.name, |checkout| &checkout.name);
+        let destination = Destination {
+            name,
+            stored_schema: &stored_schema(client, name).await?.unwrap_or(Value::Null),
+            relatives: checkout
+                .as_ref()
+                .map_or(&[], |checkout| &checkout.relatives),
+        };
+        // A file that has moved meanwhile may have been seen in neither place.
+        let must_delete = !args.watch || self.n_deferrals == DEFERRALS_MAX;
+        let may_delete =
+            || must_delete || look(places, false).is_ok_and(|(_, now)| now == *snapshot);
+        let summary = self.importer.run(files, &destination, &may_delete).await?;
+        self.n_deferrals = if summary.has_put_off_deletes {
+            self.n_deferrals + 1
+        } else {
+            0
+        };
+        let has_switched = match checkout.as_ref().filter(|_| !summary.has_put_off_deletes) {
+            Some(checkout) => checkout.publish(client).await?,
+            None => false,
+        };
+        let line = summary.line(name, args);
+        Ok((summary, line, has_switched))
+    }
+}

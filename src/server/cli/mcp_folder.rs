@@ -1,0 +1,183 @@
+//! A folder of documents behind `elacsym mcp`: its import, and what an assistant is told of that.
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::sync::Arc;
+
+use clap::Parser;
+use rmcp::model::{
+    CallToolRequestParams, CallToolResponse, ContentBlock, ListToolsResult, PaginatedRequestParams,
+    ServerConfig,
+};
+use rmcp::service::RequestContext;
+use rmcp::{ErrorData, RoleServer, ServerHandler};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::client::{Client, TargetArgs};
+use super::import::{ImportArgs, follow};
+use super::mcp_args::McpArgs;
+use crate::config;
+use crate::error::{Error, ErrorKind, Result};
+use crate::runtime::clock::sleep_ms;
+use crate::types::NamespaceName;
+use crate::types::lock::Mutex;
+
+const IMPORTING: &str = "The folder is still being imported, so documents may be missing. Repeat the call later for all of them.";
+/// The pause before a first import is tried again, milliseconds.
+const RETRY_MS: u64 = 10_000;
+
+#[derive(Parser)]
+#[command(name = "elacsym mcp FOLDER --")]
+struct ImportLine {
+    #[command(flatten)]
+    args: ImportArgs,
+}
+
+/// A folder and its namespace.
+pub(super) struct Folder {
+    args: ImportArgs,
+    instructions: String,
+    /// The warning that goes with every result.
+    warning: Arc<Mutex<Option<String>>>,
+}
+
+/// The tools, with what there is to say of a folder.
+pub(super) struct FolderTools<H> {
+    tools: H,
+    instructions: String,
+    warning: Arc<Mutex<Option<String>>>,
+}
+
+impl Folder {
+    /// Chooses the namespace, and the store unless `target` has one. Errors: `InvalidRequest`.
+    pub(super) fn new(folder: &Path, args: &McpArgs, target: &mut TargetArgs) -> Result<Self> {
+        // An assistant's settings pass through no shell.
+        let home = folder
+            .strip_prefix("~")
+            .ok()
+            .and_then(|rest| Some(std::env::home_dir()?.join(rest)));
+        let path = home
+            .as_deref()
+            .unwrap_or(folder)
+            .canonicalize()
+            .ok()
+            .filter(|path| path.is_dir());
+        let path = path.ok_or_else(|| {
+            Error::invalid(format!(
+                "expected a folder, found none at `{}`",
+                folder.display()
+            ))
+        })?;
+        let own_name = path.file_name().unwrap_or_default().to_string_lossy();
+        let own_name = own_name.replace(
+            |letter: char| !letter.is_ascii_alphanumeric() && letter != '_',
+            "-",
+        );
+        let own_name = Some(own_name.trim_matches('-'))
+            .filter(|name| !name.is_empty())
+            .unwrap_or("documents");
+        let name = NamespaceName::parse(
+            &args
+                .namespace
+                .clone()
+                .unwrap_or_else(|| format!("{own_name:.64}")),
+        )?;
+        target.default_to(|| {
+            let cache = config::cache_folder(&Vec::from_iter(config::load::environment()))
+                .ok_or_else(|| {
+                    Error::invalid("the user has no cache folder: pass --storage-url")
+                })?;
+            let digest = xxh3_64(path.as_os_str().as_encoded_bytes());
+            Ok(cache
+                .join(format!("folders/{own_name:.64}-{digest:016x}"))
+                .to_string_lossy()
+                .into_owned())
+        })?;
+        let embedding = ["--embed", "text"].into_iter().filter(|_| !args.no_embed);
+        let options = ["", "--watch", "--namespace", name.as_str()]
+            .into_iter()
+            .chain(embedding);
+        let options = options
+            .chain(args.import_options.iter().map(String::as_str))
+            .map(OsString::from);
+        let line = ImportLine::try_parse_from(options.chain([path.clone().into()]));
+        Ok(Self {
+            args: line
+                .map_err(|error| Error::invalid(error.to_string().trim().to_owned()))?
+                .args,
+            instructions: format!(
+                " The namespace `{name}` has the documents of the folder {}, in chunks that name their file and their page or line.",
+                path.display()
+            ),
+            warning: Arc::new(Mutex::new(Some(IMPORTING.to_owned()))),
+        })
+    }
+
+    pub(super) fn tools<H>(&self, tools: H) -> FolderTools<H> {
+        FolderTools {
+            tools,
+            instructions: self.instructions.clone(),
+            warning: Arc::clone(&self.warning),
+        }
+    }
+
+    /// Keeps the namespace up to date, and never ends. Standard output belongs to the protocol.
+    pub(super) async fn follow(&self, client: &Client) {
+        let report = |outcome: Result<String, &Error>| {
+            eprintln!("elacsym: {}", outcome.clone().unwrap_or_else(Error::chain));
+            let warning = |error: &Error| {
+                format!(
+                    "The import of the folder has failed. Tell the user: {}",
+                    error.chain()
+                )
+            };
+            *self.warning.lock() = outcome.err().map(warning);
+        };
+        while let Err(error) = follow(client, &self.args, &report).await {
+            report(Err(&error));
+            if error.kind() == ErrorKind::InvalidRequest {
+                break;
+            }
+            sleep_ms(RETRY_MS).await;
+        }
+        std::future::pending().await
+    }
+}
+
+impl<H: ServerHandler> ServerHandler for FolderTools<H> {
+    fn get_info(&self) -> ServerConfig {
+        let mut info = self.tools.get_info();
+        info.instructions
+            .get_or_insert_default()
+            .push_str(&self.instructions);
+        info
+    }
+
+    async fn list_tools(
+        &self,
+        request: Option<PaginatedRequestParams>,
+        context: RequestContext<RoleServer>,
+    ) -> Result<ListToolsResult, ErrorData> {
+        self.tools.list_tools(request, context).await
+    }
+
+    async fn call_tool(
+        &self,
+        request: CallToolRequestParams,
+        context: RequestContext<RoleServer>,
+    ) -> Result<CallToolResponse, ErrorData> {
+        let warning = self.warning.lock().clone();
+        let mut response = self.tools.call_tool(request, context).await?;
+        if let (CallToolResponse::Complete(result), Some(warning)) = (&mut response, warning) {
+            if let Some(fields) = result
+                .structured_content
+                .as_mut()
+                .and_then(|content| content.as_object_mut())
+            {
+                fields.insert("warning".to_owned(), warning.as_str().into());
+            }
+            result.content.push(ContentBlock::text(warning));
+        }
+        Ok(response)
+    }
+}

@@ -1,0 +1,195 @@
+//! `elacsym import --watch --git` under random edits, moves, deletions, branch switches and kills.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use elacsym::runtime::clock::sleep_ms;
+use serde_json::{Value, json};
+
+use super::files::{folder, import};
+use super::texts::{configure, write};
+use super::{done, run};
+use crate::models::mock::{Provider, vector_of};
+use crate::text::Rng;
+
+/// Looks at the namespace until it must be up to date.
+const LOOKS_MAX: usize = 600;
+
+struct Watcher(Child);
+
+impl Watcher {
+    fn start(dir: &Path) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
+        command.args("import t repo --watch --git --embed text --storage-url store".split(' '));
+        Self(
+            command
+                .current_dir(dir)
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .expect("it starts"),
+        )
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        self.0.kill().expect("killed");
+        self.0.wait().expect("ended");
+    }
+}
+
+fn git(dir: &Path, arguments: &str) {
+    let mut command = Command::new("git");
+    command
+        .args("-c user.name=test -c user.email=test@example.org -c commit.gpgsign=false".split(' '))
+        .args(arguments.split(' '));
+    // A hook that runs the tests would else point git at its own repository.
+    let command = command
+        .env_remove("GIT_DIR")
+        .env_remove("GIT_INDEX_FILE")
+        .current_dir(dir.join("repo"));
+    let output = command.output().expect("git is installed");
+    assert!(
+        output.status.success(),
+        "{arguments}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+fn has_git(test: &str) -> bool {
+    let is_installed = Command::new("git").arg("--version").output().is_ok();
+    if !is_installed {
+        println!("SKIPPED {test}: git is not installed");
+    }
+    is_installed
+}
+
+/// The rows of a namespace, and apart from them whether each has the vector of its text.
+fn rows(dir: &Path, name: &str) -> (Vec<Value>, bool) {
+    let output = String::from_utf8(run(dir, &["export", name]).stdout).expect("text");
+    let (mut rows, mut has_vectors) = (super::texts::lines(&output), true);
+    for row in &mut rows {
+        let expected = vector_of(row["text"].as_str().expect("a text"));
+        let fields = row.as_object_mut().expect("a row");
+        has_vectors &= fields.remove("embed_text") == Some(json!(expected));
+        // It covers the model.
+        fields.remove("digest");
+    }
+    (rows, has_vectors)
+}
+
+/// Waits until the namespace equals a fresh import, and returns its texts.
+async fn catch_up(dir: &Path, fresh_name: &str) -> Vec<String> {
+    done(dir, &["import", fresh_name, "repo"]);
+    let (expected, _) = rows(dir, fresh_name);
+    for _ in 0..LOOKS_MAX {
+        if rows(dir, "t") == (expected.clone(), true) {
+            return expected
+                .iter()
+                .map(|row| row["text"].as_str().expect("a text").to_owned())
+                .collect();
+        }
+        sleep_ms(100).await;
+    }
+    panic!(
+        "{fresh_name}: expected {expected:?}, found {:?}",
+        rows(dir, "t")
+    );
+}
+
+/// The files that the steps change, whether they exist or not.
+fn any_path(dir: &Path, rng: &mut Rng) -> PathBuf {
+    let path = dir.join(format!("repo/{}/{}.md", rng.below(2), rng.below(3)));
+    std::fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+    path
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watched_repository_equals_a_fresh_import_and_no_text_is_embedded_again() {
+    if !has_git("watched_repository_equals_a_fresh_import_and_no_text_is_embedded_again") {
+        return;
+    }
+    let (dir, provider) = (
+        folder(&[("repo/README.md", b"About.")]),
+        Provider::start().await,
+    );
+    let (dir, mut rng) = (dir.path(), Rng(7));
+    configure(dir, &provider);
+    git(dir, "init -q -b main");
+    let (mut watcher, mut branches, mut stored_texts) = (
+        Watcher::start(dir),
+        vec!["main".to_owned()],
+        BTreeSet::new(),
+    );
+    for round in 0..14 {
+        for step in 0..6 {
+            let (path, other_path) = (any_path(dir, &mut rng), any_path(dir, &mut rng));
+            let text = std::fs::read_to_string(&path).unwrap_or_default();
+            match rng.below(9) {
+                0 => drop(std::fs::remove_file(path)),
+                1 | 2 => drop(std::fs::rename(path, other_path)),
+                3 => drop(std::fs::write(other_path, text)),
+                4 => {
+                    sleep_ms(rng.below(800)).await;
+                    drop(watcher);
+                    watcher = Watcher::start(dir);
+                }
+                _ => std::fs::write(path, format!("## Round {round}\n\nStep {step}.\n\n{text}"))
+                    .expect("written"),
+            }
+        }
+        // Differs between the branches, so that the wait ends only once the alias has moved.
+        write(dir, "repo/round.md", format!("Round {round}."));
+        git(dir, "add -A");
+        git(dir, "commit -q -m step");
+        for is_switched in [false, true] {
+            if is_switched && rng.below(3) == 0 {
+                branches.push(format!("topic/{round}"));
+                git(dir, &format!("checkout -q -b topic/{round}"));
+            } else if is_switched {
+                git(
+                    dir,
+                    &format!(
+                        "checkout -q {}",
+                        branches[rng.below(branches.len() as u64) as usize]
+                    ),
+                );
+            }
+            let texts = catch_up(dir, &format!("fresh-{round}-{is_switched}")).await;
+            let again = Vec::from_iter(
+                provider
+                    .take_texts()
+                    .into_iter()
+                    .filter(|text| stored_texts.contains(text)),
+            );
+            assert_eq!(again, [""; 0], "round {round}");
+            stored_texts.extend(texts);
+        }
+    }
+    assert!(branches.len() > 2 && done(dir, &["ns", "list"]).contains("t.topic-"));
+}
+
+#[test]
+fn git_and_watch_refuse_what_they_cannot_follow() {
+    if !has_git("git_and_watch_refuse_what_they_cannot_follow") {
+        return;
+    }
+    let dir = folder(&[("repo/a.md", b"a"), ("a.csv", b"id\n1")]);
+    let dir = dir.path();
+    let expect_refusal = |arguments: &str, cause: &str| {
+        let (is_done, told) = import(dir, arguments);
+        assert!(!is_done && told.contains(cause), "{arguments}: {told}");
+    };
+    expect_refusal("a.csv --watch", "apply only to documents");
+    expect_refusal("missing --watch", "no files match `missing`");
+    expect_refusal("repo --watch --ttl-seconds 9", "cannot be used with");
+    expect_refusal("repo --git", "to be in a repository");
+    git(dir, "init -q -b main");
+    assert!(import(dir, "repo").0);
+    expect_refusal(
+        "repo --git",
+        "`t` would become an alias of `t.main`, but is in use",
+    );
+}
