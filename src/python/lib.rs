@@ -9,9 +9,10 @@ use std::ffi::OsString;
 
 use pyo3::prelude::*;
 
-/// Runs the command line, and returns its exit code.
+/// Runs the command line, and returns its exit code. `program` starts it once more.
 #[pyfunction]
-fn main(py: Python<'_>, command_line: Vec<OsString>) -> u8 {
+fn main(py: Python<'_>, command_line: Vec<OsString>, program: Vec<OsString>) -> u8 {
+    elacsym::cli::set_program(program);
     py.detach(|| elacsym::cli::run_with(command_line))
 }
 

@@ -4,6 +4,7 @@
 //! runtime ever calls into Python. Read `database.rs` first, then `session.rs`.
 
 mod allocator;
+mod chunks;
 mod database;
 mod documents;
 mod errors;
@@ -21,6 +22,7 @@ mod upload;
 use pyo3::prelude::*;
 
 pub(crate) fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add_class::<chunks::Chunker>()?;
     module.add_class::<database::Database>()?;
     module.add_class::<namespace::Namespace>()?;
     module.add_class::<response::Response>()?;

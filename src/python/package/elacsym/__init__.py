@@ -9,6 +9,7 @@ Arguments and results are those of the turbopuffer client. The manual is `docs/p
 """
 
 from ._async import AsyncDatabase, AsyncNamespace, open_async
+from ._chunks import Chunker
 from ._database import Database, Server, open, serve
 from ._errors import (
     APIError,
@@ -37,6 +38,7 @@ __all__ = [
     "AsyncNamespace",
     "AuthenticationError",
     "BadRequestError",
+    "Chunker",
     "ClosedError",
     "ConflictError",
     "Database",

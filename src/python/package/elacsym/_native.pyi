@@ -11,13 +11,27 @@ _Fields = Mapping[str, object]
 
 VERSION: str
 
-def main(command_line: Sequence[str]) -> int: ...
+def main(command_line: Sequence[str], program: Sequence[str]) -> int: ...
 def format_of_path(path: str | os.PathLike[str]) -> tuple[str, str | None] | None: ...
 
 @final
 class Cancellation:
     def cancel(self) -> None: ...
     def run(self, function: Callable[[], _T]) -> _T: ...
+
+@final
+class Chunker:
+    def __new__(
+        cls,
+        sizes: tuple[int | None, int | None],
+        model_input: str | None,
+        program: Sequence[str],
+        converters: Sequence[tuple[str, Sequence[str]]],
+        encoding: str | None,
+        seconds: int | None,
+    ) -> Chunker: ...
+    def file(self, path: str | os.PathLike[str], source: str) -> str: ...
+    def text(self, text: str, source: str) -> str: ...
 
 @final
 class Response:
