@@ -251,3 +251,29 @@ test("hits are limited to one for each value, or made varied, also after a reloa
   assert.deepEqual(await hitIds(page), ["1", "3"]);
   await audit(page, "ranking");
 });
+
+test("chunks are listed under their files, three of each, with their places and matches", async (t) => {
+  const server = await serve(t, {}, []);
+  const chunk = (id, source, place, text) => ({
+    id,
+    source,
+    title: "Guide",
+    headings: "Tides",
+    chunk: id,
+    text,
+    ...place,
+  });
+  const upsert_rows = [
+    ...[1, 2, 3, 4].map((page) => chunk(page, "a.pdf", { page }, `sea${" wall".repeat(page)}`)),
+    chunk(5, "<b>.md", { line: 7 }, "the sea is calm tonight, and the tide is full"),
+  ];
+  const searched = { type: "string", full_text_search: true, filterable: true };
+  const schema = { text: searched, source: searched, title: searched, headings: searched };
+  await call(server, "POST", "/v2/namespaces/notes", { upsert_rows, schema });
+  const page = await visit(t, server);
+  await type(page, "Search", "sea");
+  assert.deepEqual(await texts(page, ".files > li > .id"), ["a.pdf", "<b>.md"]);
+  assert.deepEqual(await texts(page, ".chunk strong"), ["Page 1", "Page 2", "Page 3", "Line 7"]);
+  assert.deepEqual(await texts(page, ".chunk mark"), ["sea", "sea", "sea", "sea"]);
+  await audit(page, "chunks");
+});

@@ -58,6 +58,20 @@ export function titleAttribute({ attributes }) {
 }
 
 /**
+ * Finds the attribute with the text, if the namespace holds the chunks of files.
+ * @param {Namespace} namespace
+ */
+export function chunkText({ attributes }) {
+  const names = attributes.map(({ name }) => name);
+  if (!["source", "headings", "chunk"].every((name) => names.includes(name))) return undefined;
+  const texts = attributes.filter(
+    ({ name, full_text_search }) =>
+      full_text_search && !["source", "title", "headings", "defined_words"].includes(name),
+  );
+  return texts.find(({ name }) => name === "text") ?? texts.find(({ embed }) => embed) ?? texts[0];
+}
+
+/**
  * Names a document in a few words.
  * @param {Namespace} namespace @param {Row} row
  */

@@ -3,7 +3,7 @@
 import { h } from "../lib/dom.js";
 import { t } from "../lib/i18n.js";
 import { own } from "../lib/json.js";
-import { isVector, shownAttributes, textOf, titleAttribute } from "../lib/schema.js";
+import { chunkText, isVector, shownAttributes, textOf, titleAttribute } from "../lib/schema.js";
 import { button, definitions, table } from "../ui/controls.js";
 import { openDocument } from "../ui/document.js";
 import { excerpt } from "./excerpt.js";
@@ -16,6 +16,8 @@ const TABLE_COLUMNS_MAX = 64;
 
 /** @param {Namespace} namespace @param {SearchState} state @param {Row[]} rows */
 export function hits(namespace, state, rows) {
+  const text = chunkText(namespace);
+  if (text && !state.isTable && !state.sort) return files(namespace, state, rows, text);
   if (!state.isTable)
     return h(
       "ol",
@@ -29,6 +31,41 @@ export function hits(namespace, state, rows) {
     actions(namespace, state, row),
   ]);
   return table(t("hits.table"), ["id", ...columns.map(({ name }) => name), t("hits.actions")], cells);
+}
+
+/**
+ * Lists chunks under their files, which are in the order of their best ones.
+ * @param {Namespace} namespace @param {SearchState} state @param {Row[]} rows @param {Attribute} text
+ */
+function files(namespace, state, rows, text) {
+  /** @param {Row} row @param {string} name */
+  const part = (row, name) => {
+    const attribute = namespace.attributes.find((one) => one.name === name);
+    return attribute && excerpt(namespace, state, row, attribute);
+  };
+  /** @param {Row} row */
+  const place = ({ page, line }) =>
+    page ? t("hits.page", { number: textOf(page) }) : line ? t("hits.line", { number: textOf(line) }) : "";
+  /** @param {Row} row */
+  const chunk = (row) =>
+    h(
+      "div",
+      { class: "chunk" },
+      h("p", { class: "id" }, h("strong", {}, place(row)), " ", h("bdi", {}, part(row, "headings"))),
+      h("p", { dir: "auto" }, excerpt(namespace, state, row, text)),
+      actions(namespace, state, row),
+    );
+  const cards = [...new Set(rows.map((row) => row.source))].map((source) => {
+    const chunks = rows.filter((row) => row.source === source);
+    return h(
+      "li",
+      { class: "card stack" },
+      h("h3", { dir: "auto" }, part(chunks[0], "title")),
+      h("bdi", { class: "id" }, part(chunks[0], "source")),
+      chunks.map(chunk),
+    );
+  });
+  return h("ol", { class: "hits files" }, cards);
 }
 
 /** @param {Row} row */

@@ -14,7 +14,7 @@ import { facets } from "./facets.js";
 import { hits } from "./hits.js";
 import { pictureConsent } from "./pictures.js";
 import { FUSED_ROWS, hitsQuery, isSemantic, PAGE_ROWS, ROWS_MAX } from "./query.js";
-import { rankingControls } from "./ranking.js";
+import { grouping, rankingControls } from "./ranking.js";
 import { parseSort, readState, stateHref } from "./state.js";
 
 /** @typedef {(change: Partial<SearchState>) => void} Update */
@@ -65,7 +65,7 @@ export async function searchPage(page) {
     fill(summary, t(isByDistance ? "hits.nearest" : "hits.count", { count, ms: reply.performance.server_total_ms }));
     map?.highlight(state.text || state.like || state.choices.size > 0 ? rows : []);
     // The number of groups is not known, only whether this page is the last.
-    const isLastOfGroups = state.onePer && rows.length < PAGE_ROWS;
+    const isLastOfGroups = grouping(namespace, state) && rows.length < PAGE_ROWS;
     const pages = Math.min(
       isLastOfGroups ? state.page + 1 : Math.ceil(count / PAGE_ROWS),
       Math.floor((body.queries || body.diversity ? FUSED_ROWS : ROWS_MAX) / PAGE_ROWS),

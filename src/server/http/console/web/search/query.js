@@ -112,7 +112,10 @@ export function hitsQuery(namespace, state, compute_attributes = highlights(name
   const { like, sort } = state;
   const vectors = namespace.attributes.filter((one) => isVector(one) || isVectorList(one)).map(({ name }) => name);
   const returned = vectors.length > 0 ? { exclude_attributes: vectors } : { include_attributes: true };
-  const page = { ...rankingFields(state, PAGE_ROWS, FUSED_ROWS), offset: state.page * PAGE_ROWS || undefined };
+  const page = {
+    ...rankingFields(namespace, state, PAGE_ROWS, FUSED_ROWS),
+    offset: state.page * PAGE_ROWS || undefined,
+  };
   const [byWords, filters] = [searchOf(namespace, state), combine("And", filtersOf(namespace, state))];
   const search = isSemantic(namespace, state) ? { query: state.text, ...byWords, semantic: true } : byWords;
   const byVector = like && [like.attribute, "ANN", own(like.row, like.attribute) ?? null];
