@@ -174,7 +174,8 @@ impl DocumentReader {
             .args(words)
             .arg(format.extension())
             .arg(self.time_limit.as_secs().to_string());
-        command.args(&self.encoding);
+        // A backtrace would push the cause out of its last words.
+        command.args(&self.encoding).env("RUST_BACKTRACE", "0");
         let output =
             process::run(command, file.into(), self.time_limit).map_err(
                 |failure| match failure {

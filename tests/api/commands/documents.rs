@@ -49,7 +49,7 @@ fn each_format_gives_its_words_with_title_headings_and_place() {
                 &[
                     &line_at(72, 700, "Boats leave at dawn."),
                     SCAN,
-                    &line_at(72, 700, "They return by night."),
+                    &line_at(72, 700, "They return by \\256ve."),
                 ],
                 "",
             ),
@@ -79,7 +79,7 @@ fn each_format_gives_its_words_with_title_headings_and_place() {
     );
     let expected = json!([
         ["n/a.PDF", "a", null, "page 1", "Boats leave at dawn."],
-        ["n/a.PDF", "a", null, "page 3", "They return by night."],
+        ["n/a.PDF", "a", null, "page 3", "They return by five."],
         ["n/b.docx", "b", null, "line 1", "Welcome."],
         ["n/b.docx", "b", "Leave", "line 2", "Leave\n\nThirty days."],
         ["n/c.pptx", "c", null, "page 1", "First slide"],
@@ -98,7 +98,7 @@ fn each_format_gives_its_words_with_title_headings_and_place() {
     ]);
     assert_eq!(Value::from(chunks(dir.path())), expected);
     let printed = done(dir.path(), &["query", "t", "return", "--output", "text"]);
-    assert_eq!(printed, "n/a.PDF\n  page 3\n    They return by night.\n");
+    assert_eq!(printed, "n/a.PDF\n  page 3\n    They return by five.\n");
 }
 
 #[test]

@@ -9,6 +9,13 @@ use super::damaged;
 use crate::chunks::{Document, Place};
 use crate::documents::child::Refusal;
 
+const LIGATURES: [(char, &str); 5] = [
+    ('\u{fb00}', "ff"),
+    ('\u{fb01}', "fi"),
+    ('\u{fb02}', "fl"),
+    ('\u{fb03}', "ffi"),
+    ('\u{fb04}', "ffl"),
+];
 /// Pages that a note names.
 const NAMED_PAGES_MAX: usize = 8;
 /// The share of a page from which its pictures are taken for a scan.
@@ -135,7 +142,7 @@ fn push_page(document: &mut Document, page: &Page, headings: &Headings) {
     for block in &page.elements {
         match block {
             Block::Paragraph(paragraph) => {
-                let text = paragraph.plain_text();
+                let text = without_ligatures(&paragraph.plain_text());
                 match headings.level(page, paragraph, &text) {
                     Some(level) => document.push_heading(place, level, &text),
                     None => document.push_text(place, &text),
@@ -143,16 +150,32 @@ fn push_page(document: &mut Document, page: &Page, headings: &Headings) {
             }
             Block::Table(table) => {
                 document.push_text(place, table.caption.as_deref().unwrap_or_default());
-                let rows = table
-                    .rows
-                    .iter()
-                    .map(|row| row.cells.iter().map(|cell| cell.plain_text()).collect());
+                let rows = table.rows.iter().map(|row| {
+                    row.cells
+                        .iter()
+                        .map(|cell| without_ligatures(&cell.plain_text()))
+                        .collect()
+                });
                 document.push_table(place, &Vec::from_iter(rows));
             }
-            Block::Code { content } | Block::Raw { content } => document.push_text(place, content),
+            Block::Code { content } | Block::Raw { content } => {
+                document.push_text(place, &without_ligatures(content))
+            }
             _ => {}
         }
     }
+}
+
+/// A model's vocabulary has the words with plain letters.
+fn without_ligatures(text: &str) -> String {
+    let mut plain = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match LIGATURES.iter().find(|(ligature, _)| *ligature == letter) {
+            Some((_, letters)) => plain.push_str(letters),
+            None => plain.push(letter),
+        }
+    }
+    plain
 }
 
 fn note<'a>(subject: &str, pages: impl Iterator<Item = &'a Page>) -> Option<String> {
