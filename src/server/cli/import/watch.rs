@@ -1,6 +1,6 @@
 //! Follows the documents of an import: with `--watch` as they change, and with `--git` from one branch to another.
 //!
-//! It looks at the files again and again. Unlike notifications, that loses no change, and works on every file system.
+//! Polls the files. Unlike notifications, polling loses no change, and works on every file system.
 
 use std::path::PathBuf;
 
