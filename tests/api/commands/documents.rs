@@ -102,6 +102,30 @@ fn each_format_gives_its_words_with_title_headings_and_place() {
 }
 
 #[test]
+fn long_pdf_keeps_its_page_numbers_and_bookmarks() {
+    let texts = Vec::from_iter((1..=70).map(|number| format!("Boat {number} leaves.")));
+    let mut pages = Vec::from_iter(texts.iter().map(|text| line_at(72, 600, text)));
+    pages[65] += "BT /F 20 Tf 72 700 Td (Late boats) Tj ET";
+    let file = String::from_utf8(pdf(&Vec::from_iter(pages.iter().map(String::as_str)), ""))
+        .expect("text");
+    // This also moves every object from the place that the file's table gives it.
+    let outline = "/Outlines<</First 900 0 R>>>>\nendobj\n900 0 obj\n<</Title(Late boats)/Dest[135 0 R/Fit]/Next 900 0 R>>";
+    let file = file.replace("/Pages 2 0 R>>", &format!("/Pages 2 0 R{outline}"));
+    let dir = folder(&[("a.pdf", file.as_bytes())]);
+    assert!(import(dir.path(), "a.pdf").0);
+    let expected = texts.iter().zip(1..).map(|(text, number)| {
+        let heading = (number >= 66).then_some("Late boats");
+        let text = if number == 66 {
+            format!("Late boats\n\n{text}")
+        } else {
+            text.clone()
+        };
+        json!(["a.pdf", "a", heading, format!("page {number}"), text])
+    });
+    assert_eq!(chunks(dir.path()), Vec::from_iter(expected));
+}
+
+#[test]
 fn two_columns_are_read_in_their_order_however_they_are_drawn() {
     let text =
         |number: usize| format!("The words of line n{number} run on to the edge of the column");
