@@ -18,6 +18,7 @@ mod round_trips;
 mod samples;
 mod sources;
 mod tables;
+mod tenants;
 mod texts;
 #[cfg(unix)]
 mod walks;

@@ -193,3 +193,34 @@ fn git_and_watch_refuse_what_they_cannot_follow() {
         "`t` would become an alias of `t.main`, but is in use",
     );
 }
+
+#[test]
+fn git_leaves_the_namespaces_and_aliases_that_it_has_not_made() {
+    if !has_git("git_leaves_the_namespaces_and_aliases_that_it_has_not_made") {
+        return;
+    }
+    let dir = folder(&[("repo/a.md", b"a"), ("b.md", b"b"), ("c.csv", b"id\n1")]);
+    let dir = dir.path();
+    git(dir, "init -q -b main");
+    let refusal = |name: &str| {
+        String::from_utf8(run(dir, &["import", name, "repo", "--git"]).stderr).expect("text")
+    };
+    done(dir, &["import", "t.main", "b.md"]);
+    assert!(
+        refusal("t").contains("`t.main` would hold the branch `main`, but was not made by --git")
+    );
+    done(dir, &["import", "u.v2", "repo"]);
+    done(dir, &["alias", "set", "u", "u.v2"]);
+    assert!(refusal("u").contains("but is in use"));
+
+    // As the first release with `--git` left them.
+    done(dir, &["import", "v.main", "repo"]);
+    done(dir, &["alias", "set", "v", "v.main"]);
+    done(dir, &["import", "v", "repo", "--git"]);
+    git(dir, "checkout -q -b topic");
+    done(dir, &["import", "v", "repo", "--git"]);
+    assert!(done(dir, &["alias", "list"]).contains("v.topic"));
+    done(dir, &["import", "v.table", "c.csv"]);
+    git(dir, "checkout -q -b table");
+    assert!(refusal("v").contains("was not made by --git"));
+}

@@ -18,7 +18,7 @@ pub(super) use self::retry::sleep;
 pub(super) use self::server::{ServerClient, import_path};
 pub(super) use self::target::{ServerArgs, TargetArgs};
 use super::startup;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::types::NamespaceName;
 
 /// Client of one server or bucket.
@@ -60,6 +60,16 @@ impl Client {
         call: NamespaceCall<'_>,
     ) -> Result<Value> {
         self.call(Call::Namespace(name, call)).await
+    }
+
+    /// The namespace that a name stands for, if it is an alias. Errors: as [`call`](Self::call).
+    pub(super) async fn alias_target(&self, name: &NamespaceName) -> Result<Option<NamespaceName>> {
+        match self.call(Call::Alias { name }).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            response => {
+                NamespaceName::parse(response?["namespace"].as_str().unwrap_or_default()).map(Some)
+            }
+        }
     }
 
     /// Sends an import, once. Errors: as [`call`](Self::call).

@@ -10,7 +10,7 @@ use elacsym_api::chunks::{FrontMatter, Property, PropertyType};
 use serde_json::{Map, Value, json};
 
 use super::arguments::ImportArgs;
-use super::texts::Destination;
+use super::destination::Destination;
 use crate::error::{Error, Result};
 use crate::files::language::TextSample;
 use crate::types::Language;
@@ -27,6 +27,8 @@ const PLAIN_ATTRIBUTES: [(&str, &str); 8] = [
     (DIGEST, "string"),
     (TEXT_DIGEST, "string"),
 ];
+/// The attribute, without values, that tells the namespace of a git branch from any other of that name.
+pub(super) const GIT_MARK: &str = "follows_git_branch";
 /// The attributes of a namespace from which front matter adds no more.
 const ATTRIBUTES_MAX: usize = 128;
 
@@ -77,6 +79,9 @@ impl<'a> Attributes<'a> {
             .chain(plain_attributes);
         for (name, declaration) in defaults.filter(|(name, _)| stored[name].is_null()) {
             declared.entry(name).or_insert(declaration);
+        }
+        if args.git {
+            declared.insert(GIT_MARK.to_owned(), "bool".into());
         }
         Ok(Self {
             text_attribute,

@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_json::json;
+use elacsym_api::chunks::row::TEXT_DIGEST;
+use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::stored_schema;
+use super::attributes::GIT_MARK;
+use super::destination::{call, stored_schema};
 use super::walk::Scope;
-use super::writer::call;
 use crate::cli::client::{Call, Client, NamespaceCall};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 use crate::types::limits::NAMESPACE_NAME_BYTES_MAX;
 
@@ -42,7 +43,19 @@ pub(super) fn current_branch(repository: &Path) -> Result<String> {
     }))
 }
 
-/// The line that git prints; `None` if it answers no.
+/// The local branches, from the latest commit to the earliest. Blocks. Errors: as [`repository_of`].
+pub(super) fn branches(repository: &Path) -> Result<Vec<String>> {
+    let arguments = [
+        "for-each-ref",
+        "--sort=-committerdate",
+        "--format=%(refname:lstrip=2)",
+        "refs/heads",
+    ];
+    let lines = ask(repository, &arguments)?.unwrap_or_default();
+    Ok(lines.lines().map(str::to_owned).collect())
+}
+
+/// The text that git prints; `None` if it answers no.
 fn ask(folder: &Path, arguments: &[&str]) -> Result<Option<String>> {
     let output = Command::new("git")
         .arg("-C")
@@ -63,19 +76,6 @@ fn ask(folder: &Path, arguments: &[&str]) -> Result<Option<String>> {
             folder.display(),
             String::from_utf8_lossy(&output.stderr).trim()
         ))),
-    }
-}
-
-/// The namespace that a name stands for, if it is an alias. Errors: those of the server.
-pub(super) async fn alias_target(
-    client: &Client,
-    name: &NamespaceName,
-) -> Result<Option<NamespaceName>> {
-    match client.call(Call::Alias { name }).await {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        response => {
-            NamespaceName::parse(response?["namespace"].as_str().unwrap_or_default()).map(Some)
-        }
     }
 }
 
@@ -100,28 +100,57 @@ pub(super) struct Checkout<'a> {
     alias: &'a NamespaceName,
     alias_target: Option<NamespaceName>,
     pub(super) name: NamespaceName,
-    /// The namespaces of other branches, first that of the last import.
+    /// The namespaces of other branches, first that of the last import, then those with the latest commits.
     pub(super) relatives: Vec<NamespaceName>,
 }
 
 impl<'a> Checkout<'a> {
     /// Finds the namespace, or branches it from that of the last import.
     ///
-    /// Errors: `InvalidRequest` if the alias's name is taken; those of the server.
+    /// Errors: `InvalidRequest` if either name is in use for something else; those of the server.
     pub(super) async fn open(
         client: &Client,
         alias: &'a NamespaceName,
         branch: &str,
+        branches: &[String],
     ) -> Result<Self> {
         let (name, prefix) = (namespace_of(alias, branch)?, format!("{alias}."));
-        let alias_target = alias_target(client, alias).await?;
+        let branches = branches
+            .iter()
+            .map(String::as_str)
+            .chain([branch, DETACHED]);
+        let branch_names =
+            Vec::from_iter(branches.filter_map(|branch| namespace_of(alias, branch).ok()));
+        let alias_target = client.alias_target(alias).await?;
+        // The first release with `--git` set no mark.
+        let is_own = |name: &NamespaceName, schema: &Value| {
+            schema.get(GIT_MARK).is_some()
+                || (alias_target.is_some()
+                    && branch_names.contains(name)
+                    && schema.get(TEXT_DIGEST).is_some())
+        };
+        let last_schema = stored_schema(client, alias_target.as_ref().unwrap_or(alias)).await?;
         let is_taken = match &alias_target {
-            Some(target) => !target.as_str().starts_with(&prefix),
-            None => stored_schema(client, alias).await?.is_some(),
+            Some(target) => {
+                !target.as_str().starts_with(&prefix)
+                    || last_schema
+                        .as_ref()
+                        .is_some_and(|schema| !is_own(target, schema))
+            }
+            None => last_schema.is_some(),
         };
         if is_taken {
             return Err(Error::invalid(format!(
                 "--git: `{alias}` would become an alias of `{name}`, but is in use: delete it, or name another namespace"
+            )));
+        }
+        let own_schema = stored_schema(client, &name).await?;
+        if own_schema
+            .as_ref()
+            .is_some_and(|schema| !is_own(&name, schema))
+        {
+            return Err(Error::invalid(format!(
+                "--git: `{name}` would hold the branch `{branch}`, but was not made by --git: delete it, or name another namespace than `{alias}`"
             )));
         }
         let page = client
@@ -132,14 +161,23 @@ impl<'a> Checkout<'a> {
             .await?;
         let listed = page["namespaces"].as_array().into_iter().flatten();
         let listed = listed.filter_map(|entry| NamespaceName::parse(entry["id"].as_str()?).ok());
-        let others = alias_target
-            .iter()
-            .cloned()
-            .chain(listed.filter(|other| Some(other) != alias_target.as_ref()));
-        let relatives = Vec::from_iter(others.filter(|other| *other != name).take(RELATIVES_MAX));
+        let mut relatives = Vec::from_iter(
+            listed
+                .chain(alias_target.clone())
+                .filter(|other| *other != name),
+        );
+        relatives.sort_by_cached_key(|other| {
+            let age = branch_names.iter().position(|known| known == other);
+            (
+                Some(other) != alias_target.as_ref(),
+                age.unwrap_or(usize::MAX),
+            )
+        });
+        relatives.dedup();
+        relatives.truncate(RELATIVES_MAX);
         if let Some(parent) = &alias_target
-            && stored_schema(client, &name).await?.is_none()
-            && stored_schema(client, parent).await?.is_some()
+            && own_schema.is_none()
+            && last_schema.is_some()
         {
             call(
                 client,

@@ -6,6 +6,7 @@
 mod arguments;
 mod attempt;
 mod attributes;
+mod destination;
 mod flags;
 mod git;
 mod input;
@@ -32,15 +33,16 @@ use serde_json::Value;
 
 pub(super) use self::arguments::{ImportArgs, NESTING_KEY, OPTIONAL_VECTORS_KEY};
 use self::attempt::Attempt;
+use self::destination::{Destination, stored_schema};
 use self::input::Input;
 pub(super) use self::listing::SCHEMA_SUFFIX;
 use self::listing::{is_description, partition_values};
 use self::text_files::TextFiles;
-use self::texts::{Destination, Importer};
+use self::texts::Importer;
 use self::transfer::{BACKOFF, Failure, Transfer};
 pub(super) use self::watch::follow;
 use super::client::{Client, NamespaceCall, import_path, with_client};
-use crate::error::{Code, ErrorKind, Result};
+use crate::error::{Code, Result};
 use crate::types::NamespaceName;
 use crate::types::lock::Mutex;
 
@@ -93,7 +95,7 @@ pub(super) fn import(args: &ImportArgs) -> Result<()> {
         args.declare_embedding(stored_schema);
         flags::check_column_types(&args, stored_schema)?;
         if has_texts {
-            if let Ok(Some(target)) = git::alias_target(client, &name).await {
+            if let Ok(Some(target)) = client.alias_target(&name).await {
                 importer.notes.tell(&format!("`{name}` is an alias of `{target}`; if that is the namespace of a git branch, add --git"));
             }
             let destination = Destination {
@@ -111,15 +113,6 @@ pub(super) fn import(args: &ImportArgs) -> Result<()> {
         import_all(client, &name, &inputs, &args, is_new_namespace, has_texts).await
     })
     .map_err(flags::in_error)
-}
-
-/// The schema of a namespace; `None` if there is none, and null if the key may only write. Errors: those of the server.
-async fn stored_schema(client: &Client, name: &NamespaceName) -> Result<Option<Value>> {
-    match client.call_namespace(name, NamespaceCall::Schema).await {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) if error.kind() == ErrorKind::Unauthenticated => Ok(Some(Value::Null)),
-        schema => schema.map(Some),
-    }
 }
 
 async fn import_all(

@@ -9,11 +9,11 @@ use elacsym_api::chunks::{ChunkSizes, Chunker, Document, row};
 use elacsym_api::documents::{DocumentKind, DocumentReader};
 use elacsym_api::import::ImportOptions;
 use elacsym_api::wire::namespace::embeddings::ModelInput;
-use serde_json::Value;
 use tokio::task::block_in_place;
 
 use super::arguments::ImportArgs;
 use super::attributes::Attributes;
+use super::destination::{Destination, call};
 use super::sources::{Matcher, Sources, StoredFile, StoredFiles};
 use super::summary::{Notes, Summary};
 use super::text_files::TextFiles;
@@ -28,14 +28,6 @@ use crate::types::NamespaceName;
 
 /// Files whose chunks show the language. Fewer files give more chunks each.
 const SAMPLED_FILES: usize = 32;
-
-/// The namespace of one pass over the files.
-pub(super) struct Destination<'a> {
-    pub(super) name: &'a NamespaceName,
-    pub(super) stored_schema: &'a Value,
-    /// Further namespaces that may have the vectors of its texts.
-    pub(super) relatives: &'a [NamespaceName],
-}
 
 /// An import, with what it keeps from one pass to the next.
 pub(super) struct Importer<'a> {
@@ -362,7 +354,7 @@ impl<'a> Importer<'a> {
         let Some(model) = model else {
             return Ok(None);
         };
-        match super::writer::call(self.client, name, NamespaceCall::ModelInput { model }).await {
+        match call(self.client, name, NamespaceCall::ModelInput { model }).await {
             Ok(response) => {
                 let input: ModelInput = serde_json::from_value(response).map_err(|error| {
                     Error::unavailable("expected the limits of a model").with_source(error)

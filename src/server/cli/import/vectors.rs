@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use elacsym_api::chunks::row::TEXT_DIGEST;
 use serde_json::{Map, Value, json};
 
-use super::writer::call;
+use super::destination::{allowed_rows, call, if_readable};
 use crate::cli::client::{Client, NamespaceCall};
-use crate::error::{ErrorKind, Result};
+use crate::error::Result;
 use crate::types::NamespaceName;
 
 /// The namespaces whose texts one model has embedded.
@@ -15,21 +15,13 @@ pub(super) struct StoredVectors<'a> {
     text_attribute: &'a str,
     vector_attribute: String,
     namespaces: Vec<&'a NamespaceName>,
+    /// The rows of one query, as far as a quota has shown.
+    rows_allowed: usize,
 }
 
-/// A failure that only costs calls to the model: the key may not read, or a relative was deleted.
-fn or_null(outcome: Result<Value>) -> Result<Value> {
-    match outcome {
-        Err(error)
-            if matches!(
-                error.kind(),
-                ErrorKind::NotFound | ErrorKind::Unauthenticated
-            ) =>
-        {
-            Ok(Value::Null)
-        }
-        outcome => outcome,
-    }
+/// The key may not read, or a relative was deleted: either only costs calls to the model.
+async fn read(client: &Client, name: &NamespaceName, request: NamespaceCall<'_>) -> Result<Value> {
+    if_readable(call(client, name, request).await).map(Option::unwrap_or_default)
 }
 
 impl<'a> StoredVectors<'a> {
@@ -40,7 +32,7 @@ impl<'a> StoredVectors<'a> {
         relatives: &'a [NamespaceName],
         text_attribute: &'a str,
     ) -> Result<Option<Self>> {
-        let schema = or_null(call(client, name, NamespaceCall::Schema).await)?;
+        let schema = read(client, name, NamespaceCall::Schema).await?;
         let embedding = &schema[text_attribute]["embed"];
         let Some(vector_attribute) = embedding["attribute"]
             .as_str()
@@ -50,7 +42,7 @@ impl<'a> StoredVectors<'a> {
         };
         let mut namespaces = vec![name];
         for relative in relatives {
-            let other = or_null(call(client, relative, NamespaceCall::Schema).await)?;
+            let other = read(client, relative, NamespaceCall::Schema).await?;
             let is_alike =
                 other[text_attribute]["embed"] == *embedding && !other[TEXT_DIGEST].is_null();
             namespaces.extend(is_alike.then_some(relative));
@@ -59,15 +51,31 @@ impl<'a> StoredVectors<'a> {
             text_attribute,
             vector_attribute: vector_attribute.to_owned(),
             namespaces,
+            rows_allowed: usize::MAX,
         }))
     }
 
     /// Gives rows the vectors that are stored for their texts.
     pub(super) async fn fill(
-        &self,
+        &mut self,
         client: &Client,
         rows: &mut [Map<String, Value>],
     ) -> Result<()> {
+        let mut n_done = 0;
+        while n_done < rows.len() {
+            let n_rows = self.rows_allowed.min(rows.len() - n_done);
+            match self
+                .fill_at_once(client, &mut rows[n_done..][..n_rows])
+                .await
+            {
+                Ok(()) => n_done += n_rows,
+                Err(error) => self.rows_allowed = allowed_rows(error, n_rows)?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn fill_at_once(&self, client: &Client, rows: &mut [Map<String, Value>]) -> Result<()> {
         let (text, vector) = (self.text_attribute, self.vector_attribute.as_str());
         for name in &self.namespaces {
             let digests = Vec::from_iter(
@@ -82,7 +90,7 @@ impl<'a> StoredVectors<'a> {
                 "rank_by": ["id", "asc"], "filters": [TEXT_DIGEST, "In", digests], "include_attributes": [TEXT_DIGEST, text, vector],
                 "limit": {"total": digests.len(), "per": {"attributes": [TEXT_DIGEST], "limit": 1}},
             });
-            let response = or_null(call(client, name, NamespaceCall::Query(&body)).await)?;
+            let response = read(client, name, NamespaceCall::Query(&body)).await?;
             // By the text itself, which a patch may have changed without its digest.
             let found = response["rows"]
                 .as_array()

@@ -8,13 +8,14 @@ use serde_json::Value;
 use tokio::task::block_in_place;
 
 use super::arguments::ImportArgs;
+use super::destination::{Destination, stored_schema};
+use super::flags;
 use super::git::{self, Checkout};
 use super::summary::Summary;
 use super::text_files::TextFiles;
-use super::texts::{Destination, Importer};
+use super::texts::Importer;
 use super::versions::Stamp;
 use super::walk::Scope;
-use super::{flags, stored_schema};
 use crate::cli::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::SystemClock;
@@ -185,8 +186,11 @@ impl Follower<'_> {
             .notes
             .iter()
             .for_each(|note| self.importer.notes.tell(note));
-        let checkout = match &snapshot.branch {
-            Some(branch) => Some(Checkout::open(client, self.name, branch).await?),
+        let checkout = match places.repository.as_deref().zip(snapshot.branch.as_deref()) {
+            Some((repository, branch)) => {
+                let branches = block_in_place(|| git::branches(repository))?;
+                Some(Checkout::open(client, self.name, branch, &branches).await?)
+            }
             None => None,
         };
         let name = checkout

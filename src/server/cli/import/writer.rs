@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use backon::Retryable;
 use elacsym_api::chunks::row::{CHUNK_COUNT, ROOT};
 use futures::StreamExt;
 use serde_json::{Map, Value, json};
 
 use super::arguments::ImportArgs;
-use super::attributes::text_attribute;
+use super::attributes::{GIT_MARK, text_attribute};
+use super::destination::{Destination, allowed_rows, call};
 use super::sources::{Sources, StoredFile, StoredFiles};
-use super::texts::Destination;
-use super::transfer::BACKOFF;
 use super::vectors::StoredVectors;
-use crate::cli::client::{Client, ImportCall, NamespaceCall, sleep};
-use crate::error::{Error, ErrorKind, Result};
+use crate::cli::client::{Client, ImportCall, NamespaceCall};
+use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
 /// Chunks of one write with a model. A local one embeds them in seconds, well within the time limit of a request.
@@ -34,21 +32,10 @@ pub(super) struct Writer<'a> {
     args: &'a ImportArgs,
     vectors: Option<StoredVectors<'a>>,
     rows: Vec<Map<String, Value>>,
+    /// The rows of one write, as far as a quota has shown.
+    rows_allowed: usize,
     /// Filters for the chunks that are outdated once all rows are stored.
     outdated: Vec<Value>,
-}
-
-/// Makes a call, again while the server is unavailable.
-pub(super) async fn call(
-    client: &Client,
-    name: &NamespaceName,
-    call: NamespaceCall<'_>,
-) -> Result<Value> {
-    let send = || client.call_namespace(name, call);
-    send.retry(BACKOFF)
-        .sleep(sleep)
-        .when(|error| error.kind() == ErrorKind::Unavailable)
-        .await
 }
 
 impl<'a> Writer<'a> {
@@ -67,6 +54,7 @@ impl<'a> Writer<'a> {
             args,
             vectors: None,
             rows: Vec::new(),
+            rows_allowed: usize::MAX,
             outdated: Vec::new(),
         }
     }
@@ -110,10 +98,16 @@ impl<'a> Writer<'a> {
                 .into_iter()
                 .filter(|name| !self.stored_schema[name].is_null()),
         );
-        let mut cursor = Value::Bool(true);
+        let (mut cursor, mut limit) = (Value::Bool(true), GROUPS_PER_PAGE);
         while !cursor.is_null() {
-            let body = json!({"aggregate_by": {"count": ["Count"]}, "group_by": keys, "limit": GROUPS_PER_PAGE, "cursor": cursor});
-            let mut page = self.call(NamespaceCall::Query(&body)).await?;
+            let body = json!({"aggregate_by": {"count": ["Count"]}, "group_by": keys, "limit": limit, "cursor": cursor});
+            let mut page = match self.call(NamespaceCall::Query(&body)).await {
+                Ok(page) => page,
+                Err(error) => {
+                    limit = allowed_rows(error, limit)?;
+                    continue;
+                }
+            };
             for group in page["aggregation_groups"].as_array().into_iter().flatten() {
                 let Some((source, digest)) = group["source"].as_str().zip(group["digest"].as_str())
                 else {
@@ -249,15 +243,30 @@ impl<'a> Writer<'a> {
                 StoredVectors::find(self.client, self.name, self.relatives, self.text_attribute)
                     .await?;
         }
-        if let Some(vectors) = &self.vectors {
+        if let Some(vectors) = &mut self.vectors {
             vectors.fill(self.client, &mut rows).await?;
         }
+        let mut unsent = &rows[..];
+        loop {
+            let (piece, rest) = unsent.split_at(unsent.len().min(self.rows_allowed));
+            match self
+                .write(piece, if rest.is_empty() { outdated } else { &[] })
+                .await
+            {
+                Ok(()) if rest.is_empty() => return Ok(()),
+                Ok(()) => unsent = rest,
+                Err(error) => self.rows_allowed = allowed_rows(error, piece.len())?,
+            }
+        }
+    }
+
+    async fn write(&self, rows: &[Map<String, Value>], outdated: &[Value]) -> Result<()> {
         let mut body = self.declarations();
         if !rows.is_empty() {
             if let Some(seconds) = self.args.ttl_seconds {
                 body["ttl_seconds"] = seconds.into();
             }
-            body["upsert_rows"] = rows.into();
+            body["upsert_rows"] = json!(rows);
         }
         if !outdated.is_empty() {
             // Other documents with this source are not chunks.
@@ -277,6 +286,7 @@ impl<'a> Writer<'a> {
             (args.model.as_deref()).is_some_and(|model| stored_text["embed"]["model"] != model);
         if !(starts_embedding
             || has_other_model
+            || (args.git && self.stored_schema.get(GIT_MARK).is_none())
             || args.schema.is_some()
             || args.distance_metric.is_some())
         {
