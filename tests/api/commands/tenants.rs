@@ -166,7 +166,7 @@ async fn folder_is_kept_up_to_date_under_quotas_and_after_a_restore_and_a_change
     write(dir, "n/4.md", "---\nteam: t1\n---\nBoat four.");
     assert_eq!(import("next"), ("456abcd".to_owned(), 1));
 
-    let reader = run("admin keys create reader --role read --namespaces t --filter team=\"t0\"");
+    let reader = run("admin keys create reader --role read --namespaces t --filter team='t0'");
     let found = server.run(&reader, "export t");
     let mut texts = Vec::from_iter(lines(&found).iter().map(|row| row["text"].to_string()));
     texts.sort();

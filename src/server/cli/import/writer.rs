@@ -13,10 +13,15 @@ use super::sources::{Sources, StoredFile, StoredFiles};
 use super::vectors::StoredVectors;
 use crate::cli::client::{Client, ImportCall, NamespaceCall};
 use crate::error::{Error, Result};
-use crate::types::NamespaceName;
+use crate::runtime::SystemClock;
+use crate::types::{Clock, NamespaceName};
 
-/// Chunks of one write with a model. A local one embeds them in seconds, well within the time limit of a request.
+/// Chunks of the first write with a model, and of the largest.
+const FIRST_EMBEDDED_CHUNKS: usize = 16;
 const EMBEDDED_CHUNKS_PER_WRITE: usize = 64;
+/// The time that a write with a model should take, well within the limit of a request. A local model on a busy machine takes
+/// longer than that limit for the largest write.
+const EMBEDDED_WRITE_MS: u64 = 10_000;
 /// Chunks of any other write, and files whose chunks one write deletes.
 const CHUNKS_PER_WRITE: usize = 256;
 const GROUPS_PER_PAGE: usize = 1_000;
@@ -34,6 +39,8 @@ pub(super) struct Writer<'a> {
     rows: Vec<Map<String, Value>>,
     /// The rows of one write, as far as a quota has shown.
     rows_allowed: usize,
+    /// The rows of one write with a model, as far as its speed has shown.
+    embedded_rows_max: usize,
     /// Filters for the chunks that are outdated once all rows are stored.
     outdated: Vec<Value>,
 }
@@ -55,6 +62,7 @@ impl<'a> Writer<'a> {
             vectors: None,
             rows: Vec::new(),
             rows_allowed: usize::MAX,
+            embedded_rows_max: FIRST_EMBEDDED_CHUNKS,
             outdated: Vec::new(),
         }
     }
@@ -246,15 +254,28 @@ impl<'a> Writer<'a> {
         if let Some(vectors) = &mut self.vectors {
             vectors.fill(self.client, &mut rows).await?;
         }
-        let mut unsent = &rows[..];
+        let (mut unsent, clock, is_embedded) =
+            (&rows[..], SystemClock::default(), self.is_embedded());
         loop {
-            let (piece, rest) = unsent.split_at(unsent.len().min(self.rows_allowed));
+            let (piece, rest) =
+                unsent.split_at(unsent.len().min(self.rows_allowed).min(if is_embedded {
+                    self.embedded_rows_max
+                } else {
+                    usize::MAX
+                }));
+            let began_ms = clock.monotonic_ms();
             match self
                 .write(piece, if rest.is_empty() { outdated } else { &[] })
                 .await
             {
-                Ok(()) if rest.is_empty() => return Ok(()),
-                Ok(()) => unsent = rest,
+                Ok(()) => {
+                    self.embedded_rows_max =
+                        rows_in_time(piece.len(), clock.monotonic_ms() - began_ms);
+                    if rest.is_empty() {
+                        return Ok(());
+                    }
+                    unsent = rest;
+                }
                 Err(error) => self.rows_allowed = allowed_rows(error, piece.len())?,
             }
         }
@@ -327,5 +348,32 @@ impl<'a> Writer<'a> {
             stream: futures::stream::empty().boxed(),
         };
         self.client.import(load).await.map(drop)
+    }
+}
+
+/// The rows of the next write with a model, after one that took `elapsed_ms`.
+fn rows_in_time(n_rows: usize, elapsed_ms: u64) -> usize {
+    let n_rows = n_rows as u64 * EMBEDDED_WRITE_MS / elapsed_ms.max(1);
+    n_rows.clamp(4, EMBEDDED_CHUNKS_PER_WRITE as u64) as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_with_a_model_shrink_as_it_slows_and_grow_again() {
+        let writes = [
+            (16, 0),
+            (16, 2_000),
+            (16, 12_000),
+            (64, 46_000),
+            (4, 50_000),
+            (4, 1_000),
+        ];
+        assert_eq!(
+            writes.map(|(n_rows, ms)| rows_in_time(n_rows, ms)),
+            [64, 64, 13, 13, 4, 40]
+        );
     }
 }
