@@ -86,6 +86,9 @@ pub mod request {
         text::{FragmentBy, HighlightOptions, OffsetUnit},
         types::document::RawValue,
         types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp},
+        types::filter::{JsonTest, WordRules},
+        types::geo::{GeoPoint, Region},
+        types::json::{JsonPath, Step},
     };
 }
 

@@ -106,6 +106,7 @@ impl PreparedQuery {
             DistanceMetric::EuclideanSquared => {
                 self.kernels.l2_squared(&self.query, rows, distances);
             }
+            DistanceMetric::Manhattan => self.finish(rows, distances, |_, _| None),
             DistanceMetric::DotProduct => {
                 self.kernels.dot(&self.query, rows, distances);
                 self.finish(rows, distances, |_, dot| metric::dot_product(dot));

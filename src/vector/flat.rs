@@ -220,7 +220,8 @@ impl FlatQuery {
             magnitude: query_square + centroid_square,
         };
         match codes.metric {
-            DistanceMetric::EuclideanSquared => euclidean(1.0),
+            // Manhattan has no codes.
+            DistanceMetric::EuclideanSquared | DistanceMetric::Manhattan => euclidean(1.0),
             // A zero vector seems nearer than it is, which only costs its exact distance.
             DistanceMetric::Cosine => euclidean(2.0),
             DistanceMetric::DotProduct => {

@@ -1,12 +1,13 @@
-//! Reference definitions of the three metrics, in `f64`.
+//! Reference definitions of the metrics, in `f64`.
 //!
 //! | metric | distance | range |
 //! |---|---|---|
 //! | cosine | `1 - a.b / (\|a\| \|b\|)`; 1 where either vector is zero | 0 to 2 |
 //! | euclidean squared | sum of `(a[i] - b[i])^2` | 0 and up |
 //! | dot product | `-(a.b)` | any |
+//! | Manhattan | sum of `\|a[i] - b[i]\|` | 0 and up |
 //!
-//! Smaller is nearer in all three. Components are finite; a distance is never NaN and never `-0.0`. As an `f32` it is
+//! Smaller is nearer in all. Components are finite; a distance is never NaN and never `-0.0`. As an `f32` it is
 //! infinite if the true value does not fit one; every distance fits an `f64`.
 
 use crate::types::DistanceMetric;
@@ -26,6 +27,7 @@ pub(super) fn reference_distance(metric: DistanceMetric, query: &[f32], row: &[f
         }
         DistanceMetric::EuclideanSquared => pairs(query, row).map(|(a, b)| (a - b) * (a - b)).sum(),
         DistanceMetric::DotProduct => 0.0 - dot(query, row),
+        DistanceMetric::Manhattan => pairs(query, row).map(|(a, b)| (a - b).abs()).sum(),
     };
     distance + 0.0
 }

@@ -41,6 +41,7 @@ mod fuzz_targets;
 mod hostile;
 mod iceberg;
 mod inputs;
+mod json;
 mod late_interaction;
 mod lifecycle;
 mod log_size;
@@ -75,6 +76,7 @@ mod tenancy;
 mod text;
 mod undo;
 mod vecstore;
+mod vector_options;
 mod widening;
 mod words;
 

@@ -8,8 +8,9 @@ use tower::ServiceExt;
 use super::request;
 use super::rig::{Rig, includes};
 
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
     "documents",
+    "json",
     "search",
     "ranking",
     "aliases",

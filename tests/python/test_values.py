@@ -332,3 +332,9 @@ def test_dict_that_changes_while_it_is_read_raises_an_ordinary_exception(ns, cap
     with pytest.raises(RuntimeError, match="changed its size while its value `x` was read"):
         ns.write(upsert_rows=[row])
     assert (ns.exists(), capfd.readouterr().err) == (False, "")
+
+
+def test_json_keeps_the_types_of_its_values(ns):
+    value = {"a": [1, 2.5], "b": None, "c": {}, "d": [{"e": "1"}, True]}
+    ns.write(upsert_rows=[{"id": 1, "x": value}, {"id": 2, "x": {"a": "text"}}], schema={"x": "json"})
+    assert repr(stored(ns)) == repr(("json", [value, {"a": "text"}]))

@@ -46,6 +46,7 @@ impl TypeCoercion {
         let texts = declarations
             .attributes
             .iter()
+            .filter(|(_, spec)| !spec.is_json)
             .filter_map(|(name, spec)| match spec.kind {
                 AttributeType::Scalar(ScalarType::String) => Some((name.clone(), false)),
                 AttributeType::Array(ScalarType::String) => Some((name.clone(), true)),

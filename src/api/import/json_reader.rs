@@ -29,7 +29,7 @@ pub(super) struct JsonReader {
 impl JsonReader {
     pub(super) fn new(
         options: &ImportOptions,
-        sparse_vectors: impl Iterator<Item = String>,
+        whole_attributes: impl Iterator<Item = String>,
     ) -> Self {
         let numbers_rows = options.numbers_rows && options.names.id.is_none();
         let kept_objects = options.objects.iter().chain(&options.json_columns).cloned();
@@ -41,7 +41,7 @@ impl JsonReader {
             id_source: None,
             next_row_number: numbers_rows.then_some(options.row_offset + 1),
             is_nested: options.is_nested,
-            kept_objects: kept_objects.chain(sparse_vectors).collect(),
+            kept_objects: kept_objects.chain(whole_attributes).collect(),
         }
     }
 

@@ -223,7 +223,14 @@ impl ImportOptions {
         plan: Plan,
     ) {
         let needs_metric = old_schema.metric.is_none() && plan.has_vectors;
-        let declared_metric = || self.schema.attributes.values().find_map(|spec| spec.metric);
+        // The others are those of single attributes.
+        let mut declared_metrics = self
+            .schema
+            .attributes
+            .values()
+            .filter_map(|spec| spec.metric);
+        let declared_metric =
+            || declared_metrics.find(|metric| old_schema.metric.is_none() && metric.has_index());
         let metric = self
             .metric
             .or(declarations.distance_metric)
@@ -260,6 +267,23 @@ impl ImportOptions {
             )
         });
         existing_types.chain(declared_types).collect()
+    }
+
+    /// The attributes of type `json`, in the namespace or in these options.
+    pub(super) fn json_attributes(&self, schema: &NamespaceSchema) -> Vec<String> {
+        let stored = schema
+            .attributes
+            .keys()
+            .filter(|name| schema.nesting.is_json(name));
+        let declared = self
+            .schema
+            .attributes
+            .iter()
+            .filter(|(_, spec)| spec.is_json);
+        stored
+            .chain(declared.map(|(name, _)| name))
+            .cloned()
+            .collect()
     }
 
     pub(super) fn for_table(&self, schema: &NamespaceSchema) -> TableOptions {

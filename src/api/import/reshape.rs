@@ -14,11 +14,13 @@ use crate::wire::write::bulk::parse_value;
 pub(super) struct Reshaper {
     constants: Vec<(Arc<str>, RawValue)>,
     json_columns: BTreeSet<String>,
+    /// The attributes of type `json` that a table has as text.
+    json_attributes: Vec<String>,
     objects: BTreeSet<String>,
 }
 
 impl Reshaper {
-    pub(super) fn new(options: &ImportOptions) -> Self {
+    pub(super) fn new(options: &ImportOptions, json_attributes: Vec<String>) -> Self {
         let constants = options
             .constants
             .iter()
@@ -28,13 +30,16 @@ impl Reshaper {
                 .map(|(name, value)| (options.names.of(name), value.clone()))
                 .collect(),
             json_columns: options.json_columns.clone(),
+            json_attributes,
             objects: options.objects.clone(),
         }
     }
 
     /// The types of a file's columns, without those that hold JSON: their values decide.
     pub(super) fn schema(&self, mut file_schema: SchemaSpec) -> SchemaSpec {
-        (file_schema.attributes).retain(|name, _| !self.json_columns.contains(name));
+        (file_schema.attributes).retain(|name, _| {
+            !self.json_columns.contains(name) && !self.json_attributes.contains(name)
+        });
         file_schema
     }
 
@@ -53,7 +58,11 @@ impl Reshaper {
                  `--map id=old_id`), or leave it out (`exclude`)",
             ));
         }
-        if self.constants.is_empty() && self.json_columns.is_empty() && self.objects.is_empty() {
+        if self.constants.is_empty()
+            && self.json_columns.is_empty()
+            && self.json_attributes.is_empty()
+            && self.objects.is_empty()
+        {
             return Ok(());
         }
         let rows = std::mem::take(&mut piece.documents)
@@ -87,7 +96,9 @@ impl Reshaper {
         }
         let mut attributes = Vec::with_capacity(document.attributes.len());
         for (name, mut value) in std::mem::take(&mut document.attributes) {
-            if self.json_columns.contains(&*name) {
+            let is_json_text = matches!(value, RawValue::String(_))
+                && self.json_attributes.iter().any(|other| **other == *name);
+            if is_json_text || self.json_columns.contains(&*name) {
                 value = from_json(value, meter)
                     .map_err(|error| error.within(&format!("column `{}`", excerpt(&name))))?;
             }

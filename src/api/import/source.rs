@@ -24,8 +24,8 @@ use crate::files::table::Table;
 use crate::files::text::Text;
 use crate::files::vectors::Vectors;
 use crate::runtime::{Lease, MemoryBudget, Meter, Permit};
+use crate::types::NamespaceSchema;
 use crate::types::document::{Document, SchemaSpec};
-use crate::types::{AttributeType, NamespaceSchema};
 use crate::wire::idempotency::short_digest;
 
 /// Memory limit for the documents of a piece of JSON.
@@ -105,11 +105,12 @@ impl Source {
         let reader =
             match Format::detect(options.format.as_deref(), upload.content_type.as_deref())? {
                 Format::Json => {
-                    let sparse_vectors = types
-                        .iter()
-                        .filter(|(_, kind)| **kind == AttributeType::Sparse);
+                    let sparse_vectors = types.iter().filter(|(_, kind)| kind.is_sparse());
                     let sparse_vectors = sparse_vectors.map(|(name, _)| name.clone());
-                    Reader::Json(Box::new(JsonReader::new(options, sparse_vectors)))
+                    Reader::Json(Box::new(JsonReader::new(
+                        options,
+                        sparse_vectors.chain(options.json_attributes(schema)),
+                    )))
                 }
                 Format::Table => Reader::Table(Box::new(Table::new(options.for_table(schema)))),
                 Format::Vectors => Reader::Vectors(Vectors::with_row_offset(options.row_offset)),
@@ -126,6 +127,10 @@ impl Source {
                     )))
                 }
             };
+        let json_texts = match reader {
+            Reader::Json(_) => Vec::new(),
+            _ => options.json_attributes(schema),
+        };
         Ok(Self {
             frames: VecDeque::new(),
             has_ended: false,
@@ -138,7 +143,7 @@ impl Source {
             budget,
             coercion: TypeCoercion::new(&types).with_texts(&options.schema),
             named_columns: NamedColumns::new(options),
-            reshaper: Reshaper::new(options),
+            reshaper: Reshaper::new(options, json_texts),
             planner: Planner::new(schema, &options.schema, options.unfilters_long_text),
             is_keyed,
             has_small_pieces: false,

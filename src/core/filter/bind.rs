@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::bound::{BoundFilter, Comparison, Target};
+use super::json;
 use super::members::Members;
 use super::numbers::{Neighbours, equal_elements};
 use super::pattern::{Pattern, Syntax};
@@ -22,6 +23,11 @@ use crate::types::{
 ///
 /// Recursion depth is bounded by the parser's depth limit.
 pub fn bind(filter: &Filter, schema: &NamespaceSchema) -> Result<BoundFilter> {
+    if !schema.nesting.is_empty()
+        && let Some(bound) = json::bind(filter, schema)?
+    {
+        return Ok(bound);
+    }
     Ok(match filter {
         Filter::And(children) => BoundFilter::And(bind_all(children, schema)?),
         Filter::Or(children) => BoundFilter::Or(bind_all(children, schema)?),
@@ -37,8 +43,15 @@ pub fn bind(filter: &Filter, schema: &NamespaceSchema) -> Result<BoundFilter> {
             Ok(id) => Leaf::find("id", "Eq", schema)?.compare(CompareOp::Eq, &raw::of_id(&id))?,
             Err(_) => BoundFilter::Constant(false),
         },
-        Filter::Present { attribute } => {
-            Leaf::find(attribute, "IS NOT NULL", schema)?.compare_null(CompareOp::NotEq)
+        Filter::Present { attribute } => match schema.get(attribute) {
+            Some(vector) if !vector.kind.may_filter() => not(BoundFilter::Missing(vector.id)),
+            _ => Leaf::find(attribute, "IS NOT NULL", schema)?.compare_null(CompareOp::NotEq),
+        },
+        Filter::Json { attribute, .. } => {
+            return Err(filter_error(
+                attribute,
+                "expected an attribute of type json, or a path into one",
+            ));
         }
         Filter::In {
             attribute,
@@ -164,7 +177,7 @@ impl<'a> Leaf<'a> {
                 let text = format!("{op} does not work on the vector attribute `{name}`");
                 return Err(filter_error(name, &text));
             }
-            AttributeType::Bytes | AttributeType::Sparse => {
+            AttributeType::Bytes | AttributeType::Sparse | AttributeType::SparseF32 => {
                 let kind = attribute.type_name();
                 let text = format!("attribute `{name}` is not filterable: it is of type {kind}");
                 return Err(filter_error(name, &text));

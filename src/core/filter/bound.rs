@@ -1,8 +1,10 @@
 //! Bound filters: names and operands resolved against a schema.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
+use super::json::PathTest;
 use super::members::Members;
 use super::pattern::Pattern;
 use super::tokens::TokenTest;
@@ -70,6 +72,20 @@ pub enum BoundFilter {
         /// A value of the elements' type, never null.
         operand: Value,
     },
+    /// Any element of a list of texts is in the range; false for a missing value.
+    AnyBetween {
+        /// The column to test.
+        attr: AttrId,
+        /// The range, by bytes.
+        texts: Range<Arc<str>>,
+    },
+    /// A test that parses the value of a JSON attribute.
+    Json {
+        /// The column to test.
+        attr: AttrId,
+        /// The test.
+        test: Arc<PathTest>,
+    },
     /// The text (for a list, all elements together) contains tokens; false for a missing value.
     Tokens {
         /// The column to test.
@@ -122,7 +138,9 @@ impl BoundFilter {
             Self::Not(child) => child.parts(),
             Self::In { members, .. } => members.len(),
             Self::Tokens { test, .. } => test.asked.tokens.len(),
+            Self::Json { test, .. } => test.parts(),
             Self::Constant(_)
+            | Self::AnyBetween { .. }
             | Self::Missing(_)
             | Self::Compare { .. }
             | Self::AnyElement { .. }
@@ -148,7 +166,10 @@ impl BoundFilter {
                 into.attrs.insert(*attr);
                 into.texts.insert(*attr);
             }
-            Self::Missing(attr) | Self::AnyElement { attr, .. } => {
+            Self::Missing(attr)
+            | Self::AnyElement { attr, .. }
+            | Self::AnyBetween { attr, .. }
+            | Self::Json { attr, .. } => {
                 into.attrs.insert(*attr);
             }
             Self::Compare { target, .. }

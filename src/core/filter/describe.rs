@@ -24,6 +24,11 @@ pub fn describe(filter: &Filter) -> String {
             value,
         } => format!("{attribute} {} {}", symbol(*op), literal(value)),
         Filter::Present { attribute } => format!("{attribute} IS NOT NULL"),
+        Filter::Json {
+            attribute,
+            path,
+            test,
+        } => format!("{attribute}{path} {test:?}"),
         Filter::Id(id) => format!("id = {}", literal(id)),
         Filter::In {
             attribute,

@@ -7,9 +7,9 @@ use arrow_array::{Array, ListArray, RecordBatch};
 use arrow_buffer::NullBuffer;
 
 use super::bound::{BoundFilter, Comparison, Target};
+use super::json::PathTest;
 use super::mask::RowMask;
 use super::members::Members;
-use super::pattern::Pattern;
 use super::tokens::TokenTest;
 use crate::error::cancellation::checkpoint;
 use crate::rows::{self, ScalarColumn};
@@ -34,7 +34,12 @@ pub fn eval_with(
         BoundFilter::And(children) => {
             let mut mask = RowMask::all(len);
             for child in children {
-                mask.and(&eval_with(child, batch, look_up));
+                let child_mask = match child {
+                    // Parsing is the cost, so it skips the rows that have failed.
+                    BoundFilter::Json { attr, test } => passes_json(batch, *attr, test, &mask),
+                    _ => eval_with(child, batch, look_up),
+                };
+                mask.and(&child_mask);
             }
             mask
         }
@@ -75,13 +80,19 @@ pub fn eval_with(
             || RowMask::none(len),
             |column| any_element(column, *comparison, operand),
         ),
+        BoundFilter::AnyBetween { attr, texts } => column(batch, Target::Attribute(*attr))
+            .map_or_else(
+                || RowMask::none(len),
+                |column| any_text(column, &|text| (&*texts.start..&*texts.end).contains(&text)),
+            ),
+        BoundFilter::Json { attr, test } => passes_json(batch, *attr, test, &RowMask::all(len)),
         BoundFilter::Tokens { attr, test } => match column(batch, Target::Attribute(*attr)) {
             Some(column) => look_up(*attr, test).unwrap_or_else(|| has_tokens(column, test)),
             None => RowMask::none(len),
         },
         BoundFilter::Matches { target, pattern } => column(batch, *target).map_or_else(
             || RowMask::none(len),
-            |column| matches_pattern(column, pattern),
+            |column| any_text(column, &|text| pattern.matches(text)),
         ),
     }
 }
@@ -264,9 +275,15 @@ fn any_element(column: &dyn Array, comparison: Comparison, operand: &Value) -> R
     })
 }
 
-fn matches_pattern(column: &dyn Array, pattern: &Pattern) -> RowMask {
+fn passes_json(batch: &RecordBatch, attr: AttrId, test: &PathTest, rows: &RowMask) -> RowMask {
+    RowMask::from_fn(batch.num_rows(), |row| {
+        rows.contains(row) && test.holds(rows::json::value_at(batch, attr, row).as_ref())
+    })
+}
+
+fn any_text(column: &dyn Array, passes: &impl Fn(&str) -> bool) -> RowMask {
     present_rows_where(column, |slots, scan| match slots {
-        ScalarColumn::String(array) => Some(scan(&|slot| pattern.matches(array.value(slot)))),
+        ScalarColumn::String(array) => Some(scan(&|slot| passes(array.value(slot)))),
         _ => None,
     })
 }

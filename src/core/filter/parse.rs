@@ -2,10 +2,13 @@
 
 use serde_json::Value as Json;
 
+use super::json::parse_region;
 use super::sql::parse_sql;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::types::document::RawValue;
-use crate::types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp};
+use crate::types::filter::{CompareOp, Filter, JsonTest, ListOp, PatternOp, TokenOp};
+use crate::types::geo::Region;
+use crate::types::json::JsonPath;
 use crate::types::limits;
 
 /// Maximum edit distance of a fuzzy filter.
@@ -43,7 +46,7 @@ const FUZZY_OPERATOR: &str = "Fuzzy";
 
 /// Whether the public API has a filter operator of this name.
 pub fn is_operator(name: &str) -> bool {
-    name == FUZZY_OPERATOR || operator(name).is_some()
+    name == FUZZY_OPERATOR || operator(name).is_some() || parse_region(name, &Json::Null).is_some()
 }
 
 /// Parses `filters`, in array syntax or as text (see `parse_sql`). Errors: see `parse_at`.
@@ -188,6 +191,20 @@ impl Parser {
     fn leaf(&mut self, attribute: &str, op: &str, operands: &[Json]) -> Result<Filter> {
         if op == FUZZY_OPERATOR {
             return self.fuzzy(attribute, operands);
+        }
+        let first_operand = operands.first().filter(|_| operands.len() == 1);
+        if let Some(region) = parse_region(op, first_operand.unwrap_or(&Json::Null)) {
+            let region = self.with_path_index(2, |parser| {
+                region.map_err(|form| parser.malformed(form, "something else"))
+            })?;
+            if let Region::Polygon(rings) = &region {
+                self.count_nodes(rings.iter().map(Vec::len).sum())?;
+            }
+            return Ok(Filter::Json {
+                attribute: attribute.to_owned(),
+                path: JsonPath::default(),
+                test: JsonTest::Within(region),
+            });
         }
         let Some(operator) = operator(op) else {
             let found_text = format!("`{}`", op.chars().take(64).collect::<String>());

@@ -72,7 +72,10 @@ pub fn prune(filter: &BoundFilter, stats: &Stats) -> Verdict {
             })
         }
         // Statistics cover only scalars.
-        BoundFilter::AnyElement { .. } | BoundFilter::Tokens { .. } => Verdict::Maybe,
+        BoundFilter::AnyElement { .. }
+        | BoundFilter::AnyBetween { .. }
+        | BoundFilter::Json { .. }
+        | BoundFilter::Tokens { .. } => Verdict::Maybe,
         BoundFilter::Matches { target, pattern } => {
             Range::from_stats(stats, *target).map_or(Verdict::Maybe, |range| {
                 let non_null_verdict = range.test_distinct_values(|value| match value {

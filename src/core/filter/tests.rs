@@ -84,7 +84,9 @@ fn cell(kind: AttributeType) -> BoxedStrategy<Value> {
             .boxed(),
         AttributeType::ArrayUnknown => Just(Value::Array([].into())).boxed(),
         AttributeType::Bytes => Just(Value::Bytes([7, 0].into())).boxed(),
-        AttributeType::Sparse => Just(Value::Sparse([("a".into(), 0.5)].into())).boxed(),
+        AttributeType::Sparse | AttributeType::SparseF32 => {
+            Just(Value::Sparse([("a".into(), 0.5)].into())).boxed()
+        }
         AttributeType::Vector { dims, .. } => {
             prop::collection::vec(-1.0_f32..1.0, dims as usize..=dims as usize)
                 .prop_map(|items| Value::Vector(items.into()))
@@ -314,6 +316,7 @@ fn matches(filter: &Filter, look: &dyn Fn(&str) -> (AttributeType, Value)) -> bo
         }
         Filter::Present { attribute } => look(attribute).1 != Value::Null,
         Filter::Id(_)
+        | Filter::Json { .. }
         | Filter::Tokens { .. }
         | Filter::Terms { .. }
         | Filter::TermRange { .. }

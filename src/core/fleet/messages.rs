@@ -258,6 +258,9 @@ mod tests {
                 true => EmbedChange::Declare(EmbedSpec::new("model")),
                 false => EmbedChange::Remove,
             }),
+            idf: None,
+            is_json: false,
+            optional: false,
         };
         let specs =
             [None, Some(false), Some(true)].map(|is_on| (format!("{is_on:?}"), spec(is_on)));

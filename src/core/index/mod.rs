@@ -48,7 +48,7 @@ pub use pages::{Pages, Work};
 pub use scan::{ColumnScan, Rows};
 pub use select::{Selection, Sources, split};
 pub use sorted::{ColumnRead, ColumnValues, NumberRange, RangeFilter, SortedColumn, split_ranges};
-pub use sparse::{SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
+pub use sparse::{SparseCounts, SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
 pub use term::value_of_number;
 pub use text::{
     Addend, Corpus, LocatedTerms, Occurrences, Postings, Scorer, Term, TermInfos, TextDetail,

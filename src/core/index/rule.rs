@@ -40,7 +40,9 @@ pub(super) enum Rule {
 fn tested_attribute(leaf: &BoundFilter) -> Option<(AttrId, bool)> {
     Some(match leaf {
         BoundFilter::Missing(attr) => (*attr, true),
-        BoundFilter::AnyElement { attr, .. } => (*attr, false),
+        BoundFilter::AnyElement { attr, .. } | BoundFilter::AnyBetween { attr, .. } => {
+            (*attr, false)
+        }
         BoundFilter::Compare {
             target: Target::Attribute(attr),
             comparison,
@@ -115,6 +117,14 @@ fn leaf_rule(leaf: &BoundFilter, index: &AttributeIndex) -> Option<Rule> {
             Rule::NumberSet(term::encode_numbers(kind, members)?)
         } else {
             Rule::KeySet(term::encode_keys(kind, members)?)
+        }),
+        BoundFilter::AnyBetween { texts, .. } if kind == ScalarType::String => Some(Rule::Keys {
+            range: KeyRange {
+                start_key: texts.start.as_bytes().to_vec(),
+                end_key: Some(texts.end.as_bytes().to_vec()),
+            },
+            pattern: None,
+            missing: false,
         }),
         BoundFilter::Matches { pattern, .. } if kind == ScalarType::String => Some(Rule::Keys {
             range: KeyRange::prefix(pattern.prefix().as_bytes()),

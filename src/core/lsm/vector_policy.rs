@@ -151,12 +151,14 @@ pub fn pick_build(
 ) -> Option<IndexJob> {
     let mut attributes = state.schema.vectors().into_iter();
     attributes.find_map(|(_, attribute)| match attribute.kind {
-        AttributeType::Vector { dims, .. } => pick_for(
-            state,
-            (attribute.id, dims.into()),
-            sizes(dims as usize),
-            &is_available,
-        ),
+        AttributeType::Vector { dims, .. } if state.schema.index_metric(attribute.id).is_some() => {
+            pick_for(
+                state,
+                (attribute.id, dims.into()),
+                sizes(dims as usize),
+                &is_available,
+            )
+        }
         _ => None,
     })
 }
@@ -250,7 +252,10 @@ mod tests {
     }
 
     fn state(shapes: &[Shape]) -> State {
-        let mut schema = NamespaceSchema::default();
+        let mut schema = NamespaceSchema {
+            metric: Some(crate::types::DistanceMetric::Cosine),
+            ..NamespaceSchema::default()
+        };
         let (dims, element) = (2, VectorElement::F32);
         let kind = AttributeType::Vector { dims, element };
         schema.add("vector", kind, false).expect("legal");

@@ -77,13 +77,14 @@ fn vector_declaration_hint(schema: &NamespaceSchema, name: &str, dims: usize) ->
     )
 }
 
-/// Returns the namespace's metric; a requested metric must match it.
+/// Returns the metric of an attribute; a requested metric must match it.
 pub(super) fn bind_metric(
     requested_metric: Option<DistanceMetric>,
+    attr: AttrId,
     schema: &NamespaceSchema,
 ) -> Result<DistanceMetric> {
     let metric = schema
-        .metric
+        .metric_of(attr)
         .ok_or_else(|| Error::internal("a vector attribute without a distance metric"))?;
     match requested_metric {
         Some(requested_metric) if requested_metric != metric => Err(Error::invalid(format!(

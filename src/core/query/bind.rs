@@ -24,7 +24,7 @@ pub enum BoundRank {
     Vector {
         /// The vector attribute.
         attribute: AttrId,
-        /// The namespace's metric.
+        /// The metric of that attribute.
         metric: DistanceMetric,
         /// The query, finite, of the attribute's dimensions.
         vector: Vec<f32>,
@@ -191,7 +191,13 @@ fn bind_rank(
     let group_limit = group_limit.transpose()?;
     let order_by = match &query.rank_by {
         RankBy::Id => OrderBy::Keys(Vec::new()),
-        RankBy::Order(keys) => OrderBy::Keys(order::bind_order(keys, schema)?),
+        RankBy::Order(keys) => match BoundScore::json_order(keys, schema)? {
+            Some(_) if query.paging.is_on() => {
+                return Err(pagination_unsupported("a path into JSON"));
+            }
+            Some(score) => OrderBy::Score(score),
+            None => OrderBy::Keys(order::bind_order(keys, schema)?),
+        },
         RankBy::Score(expr) if expr.reads_relevance() => {
             return Err(Error::invalid("`Relevance` belongs in `rescore_by`"));
         }
@@ -216,7 +222,7 @@ fn bind_rank(
             let (attribute, vector) = bind_vector(schema, attribute, vector.values()?)?;
             return Ok(BoundRank::Vector {
                 attribute,
-                metric: bind_metric(query.distance_metric, schema)?,
+                metric: bind_metric(query.distance_metric, attribute, schema)?,
                 vector,
                 exact: *exact,
             });
@@ -277,7 +283,7 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
         Include::Only(names) => {
             let mut included_attributes = Vec::with_capacity(names.len());
             for name in names.iter().filter(|name| *name != "id") {
-                match schema.get(name) {
+                match schema.get(name).filter(|_| !schema.nesting.is_terms(name)) {
                     Some(attribute) => {
                         included_attributes.push((Arc::from(name.as_str()), attribute.id))
                     }

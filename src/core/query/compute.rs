@@ -24,7 +24,7 @@ pub enum BoundCompute {
     VectorDist {
         /// The vector attribute.
         attribute: AttrId,
-        /// The namespace's metric.
+        /// The metric of that attribute.
         metric: DistanceMetric,
         /// The vector, of the attribute's dimensions.
         vector: Vec<f32>,
@@ -79,7 +79,7 @@ pub(super) fn bind(
             } => bind_highlight(query, (attribute, *form, rank_by.as_ref()), schema, texts)?,
             Compute::VectorDist { attribute, vector } => {
                 let (attribute, vector) = bind_vector(schema, attribute, vector.values()?)?;
-                let metric = bind_metric(None, schema)?;
+                let metric = bind_metric(None, attribute, schema)?;
                 BoundCompute::VectorDist {
                     attribute,
                     metric,

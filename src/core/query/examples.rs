@@ -15,7 +15,6 @@ use crate::types::{DistanceMetric, DocId, NamespaceSchema, Value, limits};
 pub struct Examples {
     /// A list for each query vector that is given by rows, in the order of the request.
     lists: Vec<ExampleList>,
-    metric: Option<DistanceMetric>,
 }
 
 #[derive(Debug)]
@@ -23,6 +22,7 @@ struct ExampleList {
     attribute: String,
     dims: usize,
     ids: Vec<DocId>,
+    metric: Option<DistanceMetric>,
 }
 
 impl Examples {
@@ -46,8 +46,7 @@ impl Examples {
                 "`Rows` cannot be combined with `since`, between whose states the rows may change: send their vector",
             ));
         }
-        let metric = schema.metric;
-        Ok((n_lists > 0).then_some(Self { lists, metric }))
+        Ok((n_lists > 0).then_some(Self { lists }))
     }
 
     /// The request for their vectors, in the state and under the policy of `request`.
@@ -75,7 +74,7 @@ impl Examples {
     /// Replaces the rows by their means, given the results of [`Self::lookup`]. Errors: `InvalidRequest` for a missing row or vector.
     pub fn resolve(&self, request: &mut QueryRequest, results: Vec<SubqueryResult>) -> Result<()> {
         let lists = self.lists.iter().zip(results);
-        let means = lists.map(|(list, result)| list.mean(&result.into_rows(), self.metric));
+        let means = lists.map(|(list, result)| list.mean(&result.into_rows()));
         self.replace(request, means.collect::<Result<_>>()?);
         Ok(())
     }
@@ -130,12 +129,13 @@ impl ExampleList {
         Ok(Self {
             attribute: attribute.to_owned(),
             dims: dims as usize,
+            metric: schema.metric_by_name(attribute),
             ids,
         })
     }
 
     /// Under the cosine, each vector counts by its direction alone.
-    fn mean(&self, rows: &[Row], metric: Option<DistanceMetric>) -> Result<Vec<f32>> {
+    fn mean(&self, rows: &[Row]) -> Result<Vec<f32>> {
         let mut sum = vec![0.0_f64; self.dims];
         for id in &self.ids {
             let row = rows.iter().find(|row| row.id == *id);
@@ -147,7 +147,7 @@ impl ExampleList {
                 )));
             };
             let numbers = numbers.iter().map(|number| f64::from(*number));
-            let length = match metric {
+            let length = match self.metric {
                 Some(DistanceMetric::Cosine) => numbers.clone().map(|x| x * x).sum::<f64>().sqrt(),
                 _ => 1.0,
             };

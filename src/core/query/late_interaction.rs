@@ -68,7 +68,7 @@ impl LateInteraction {
         Ok(Some(Self {
             attribute,
             dims,
-            metric: bind_metric(query.distance_metric, schema)?,
+            metric: bind_metric(query.distance_metric, attribute, schema)?,
             numbers,
             encoding: (shape.is_indexed && !exact).then(|| encoding_name(name)),
         }))

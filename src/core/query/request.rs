@@ -46,7 +46,7 @@ pub enum RankBy {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Compute {
-    /// The distance of a vector attribute from a vector, by the namespace's metric.
+    /// The distance of a vector attribute from a vector, by its metric.
     VectorDist {
         /// The vector attribute's name.
         attribute: String,
@@ -370,7 +370,8 @@ impl Subquery {
     }
 
     /// The scores it ranks by or computes.
-    pub(super) fn scores(&self) -> Vec<&ScoreExpr> {
+    #[doc(hidden)]
+    pub fn scores(&self) -> Vec<&ScoreExpr> {
         let Self::Rows(query) = self.base() else {
             return Vec::new();
         };
@@ -446,6 +447,26 @@ impl Query {
             consistency: Consistency::Strong,
             allow_degraded: false,
         }
+    }
+
+    /// The scores that it ranks by or computes.
+    pub fn scores_mut(&mut self) -> impl Iterator<Item = &mut ScoreExpr> {
+        let ranking = match &mut self.rank_by {
+            RankBy::Score(score) => Some(score),
+            _ => None,
+        };
+        let second = self
+            .refinement
+            .iter_mut()
+            .flat_map(|options| &mut options.rescore_by);
+        let computed = self
+            .compute
+            .iter_mut()
+            .filter_map(|(_, compute)| match compute {
+                Compute::Score(score) => Some(score),
+                _ => None,
+            });
+        ranking.into_iter().chain(second).chain(computed)
     }
 
     /// Creates the query for one whole document.

@@ -92,6 +92,8 @@ pub fn check_attributes(request: &QueryRequest, all: &[NamedSchema<'_>]) -> Resu
             let models = first.embedding.as_ref().zip(other.embedding.as_ref());
             let difference = if first.type_name() != other.type_name() {
                 format!("types, {} and {}", first.type_name(), other.type_name())
+            } else if first.metric != other.metric {
+                "distance metrics".to_owned()
             } else if first.full_text != other.full_text {
                 "options of `full_text_search`".to_owned()
             } else if models.is_some_and(|(first, other)| !first.is_equivalent(other)) {

@@ -13,7 +13,7 @@ use arrow_schema::ArrowError;
 use arrow_schema::{DataType, SchemaRef};
 
 use super::offsets::{column_too_large, push_bytes, push_text};
-use super::sparse::SparseBuilder;
+use super::sparse::{SparseBuilder, Width};
 use super::vectors::VectorBuilder;
 use super::{ids, layout};
 use crate::error::{Error, Result};
@@ -193,7 +193,9 @@ impl ColumnBuilder {
                 ColumnKind::List(ListBuilder::new(ScalarType::Bool, rows))
             }
             AttributeType::Bytes => ColumnKind::Bytes(BinaryBuilder::with_capacity(rows, 0)),
-            AttributeType::Sparse => ColumnKind::Sparse(SparseBuilder::new(rows)),
+            AttributeType::Sparse | AttributeType::SparseF32 => {
+                ColumnKind::Sparse(SparseBuilder::new(Width::of(kind), rows))
+            }
             AttributeType::Vector { dims, element } => {
                 ColumnKind::Vector(VectorBuilder::new(dims, element, rows))
             }

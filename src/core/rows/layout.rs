@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef, TimeUnit};
 
-use super::sparse;
+use super::sparse::{self, Width};
 use crate::error::{Error, Result};
 use crate::types::{
     AttrId, AttributeSchema, AttributeType, IdKind, NamespaceSchema, ScalarType, VectorElement,
@@ -83,7 +83,8 @@ pub fn attribute_type(kind: AttributeType) -> DataType {
         AttributeType::Array(element) => DataType::List(item_field(scalar_type(element))),
         AttributeType::ArrayUnknown => DataType::List(item_field(DataType::Boolean)),
         AttributeType::Bytes => DataType::Binary,
-        AttributeType::Sparse => sparse::data_type(),
+        AttributeType::Sparse => sparse::data_type(Width::Half),
+        AttributeType::SparseF32 => sparse::data_type(Width::Single),
         AttributeType::Vector { dims, element } => {
             // Dims are at most 10,752; a larger number could only be built in memory, never parsed.
             let dims = i32::try_from(dims).unwrap_or(i32::MAX);
@@ -193,7 +194,9 @@ fn is_valid_type(data_type: &DataType) -> bool {
     };
     match data_type {
         DataType::Binary => true,
-        DataType::Map(..) => *data_type == sparse::data_type(),
+        DataType::Map(..) => [Width::Half, Width::Single]
+            .into_iter()
+            .any(|width| *data_type == sparse::data_type(width)),
         DataType::List(item) => {
             *item == item_field(item.data_type().clone()) && is_scalar(item.data_type())
         }

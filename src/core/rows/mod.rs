@@ -4,11 +4,11 @@
 //! per attribute in ascending attribute id, named `a{attr_id}`. Scalars: Utf8, Int64, UInt64, Float64,
 //! FixedSizeBinary(16), Timestamp(Millisecond) without zone, Boolean, all nullable. Arrays: List of the
 //! scalar, child `item`, nullable list, non-null elements. `[]unknown`: List of Boolean,
-//! always empty. Bytes: Binary, nullable. Sparse vectors: Map of non-null Utf8 to non-null Float16, nullable, keys
+//! always empty. Bytes: Binary, nullable. Sparse vectors: Map of non-null Utf8 to non-null Float16 or Float32, nullable, keys
 //! ascending. Vectors: FixedSizeList of non-null Float32, Float16 or Int8, null (over zeros) only in rows older than the
 //! vector attribute. Names are stored only in the schema; columns are looked up by attribute id.
 //!
-//! Must not know: IO, the log, JSON. Read `layout.rs` first.
+//! Must not know: IO, the log, requests. Read `layout.rs` first.
 
 pub mod align;
 pub mod build;
@@ -19,6 +19,7 @@ pub mod derived;
 pub mod fields;
 mod hidden;
 pub mod ids;
+pub mod json;
 pub mod layout;
 pub mod lineage;
 pub mod offsets;

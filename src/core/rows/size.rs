@@ -9,7 +9,7 @@ use super::layout;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
 
 /// Sums the logical bytes of all values, ids included: 8 for numbers and datetimes, 16 for uuids, 1 for
-/// booleans, 4, 2 or 1 per vector dimension, 2 plus the name per sparse entry, the byte length of text and binary values,
+/// booleans, 4, 2 or 1 per vector dimension, 2 or 4 plus the name per sparse entry, the byte length of text and binary values,
 /// 0 for nulls.
 pub fn logical_bytes(batch: &RecordBatch) -> u64 {
     let bytes = |column: &ArrayRef| range_bytes(column.as_ref(), 0, column.len());
@@ -79,6 +79,7 @@ fn range_bytes(column: &dyn Array, start: usize, end: usize) -> u64 {
     let width = match column.data_type() {
         DataType::Boolean => 1,
         DataType::Float16 => 2,
+        DataType::Float32 => 4,
         DataType::FixedSizeBinary(width) => u64::try_from(*width).unwrap_or(0),
         DataType::FixedSizeList(item, dims) => {
             let width = item.data_type().primitive_width().unwrap_or(0) as u64;

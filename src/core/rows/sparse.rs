@@ -1,17 +1,20 @@
-//! Sparse vectors: maps from a dimension's name to its weight, stored as 16-bit floats.
+//! Sparse vectors: maps from a dimension's name to its weight, stored as floats of 16 or 32 bits.
 
 use std::sync::{Arc, LazyLock};
 
 use arrow_array::builder::StringBuilder;
 use arrow_array::cast::AsArray;
 use arrow_array::types::Float16Type;
-use arrow_array::{Array, ArrayRef, Float16Array, MapArray, StringArray, StructArray};
+use arrow_array::{
+    Array, ArrayRef, Float16Array, Float32Array, MapArray, StringArray, StructArray,
+};
 use arrow_buffer::NullBufferBuilder;
 use arrow_buffer::{OffsetBuffer, ScalarBuffer};
 use arrow_schema::{DataType, Field, FieldRef, Fields};
 use half::f16;
 
 use crate::error::{Error, Result};
+use crate::types::AttributeType;
 
 /// A dimension's name and weight.
 pub type Entry = (Arc<str>, f32);
@@ -22,21 +25,57 @@ pub type MapNames = [&'static str; 3];
 /// The field names in the row layout.
 pub const NAMES: MapNames = ["entries", "keys", "values"];
 
-static DATA_TYPE: LazyLock<DataType> = LazyLock::new(|| map_type(NAMES));
+/// The size of a stored weight.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Width {
+    /// `f16`.
+    Half,
+    /// `f32`.
+    Single,
+}
 
-/// The Arrow type of a sparse vector column with the given field names.
-pub fn map_type([entries, key, value]: MapNames) -> DataType {
+impl Width {
+    /// The width of a type of sparse vectors.
+    pub fn of(kind: AttributeType) -> Self {
+        if kind == AttributeType::SparseF32 {
+            Self::Single
+        } else {
+            Self::Half
+        }
+    }
+
+    /// The bytes of a weight.
+    pub fn bytes(self) -> usize {
+        match self {
+            Self::Half => 2,
+            Self::Single => 4,
+        }
+    }
+
+    /// The Arrow type of a weight.
+    pub fn data_type(self) -> DataType {
+        match self {
+            Self::Half => DataType::Float16,
+            Self::Single => DataType::Float32,
+        }
+    }
+}
+
+fn map_type(width: Width) -> DataType {
+    let [entries, key, value] = NAMES;
     let entry_fields = Fields::from(vec![
         Field::new(key, DataType::Utf8, false),
-        Field::new(value, DataType::Float16, false),
+        Field::new(value, width.data_type(), false),
     ]);
     let entries = Field::new(entries, DataType::Struct(entry_fields), false);
     DataType::Map(Arc::new(entries), false)
 }
 
 /// The Arrow type of a sparse vector column in the row layout.
-pub fn data_type() -> DataType {
-    DATA_TYPE.clone()
+pub fn data_type(width: Width) -> DataType {
+    static TYPES: LazyLock<[DataType; 2]> =
+        LazyLock::new(|| [Width::Half, Width::Single].map(map_type));
+    TYPES[width as usize].clone()
 }
 
 /// Renames a map column's fields to match `entries`, without copying values; `None` on a type mismatch.
@@ -57,7 +96,13 @@ pub fn renamed(column: &dyn Array, entries: &FieldRef) -> Option<ArrayRef> {
 pub struct SparseColumn<'a> {
     map: &'a MapArray,
     dims: &'a StringArray,
-    weights: &'a Float16Array,
+    weights: Weights<'a>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Weights<'a> {
+    Half(&'a Float16Array),
+    Single(&'a Float32Array),
 }
 
 impl<'a> SparseColumn<'a> {
@@ -67,7 +112,11 @@ impl<'a> SparseColumn<'a> {
         Some(Self {
             map,
             dims: map.keys().as_string_opt()?,
-            weights: map.values().as_primitive_opt::<Float16Type>()?,
+            weights: (map
+                .values()
+                .as_primitive_opt::<Float16Type>()
+                .map(Weights::Half))
+            .or_else(|| map.values().as_primitive_opt().map(Weights::Single))?,
         })
     }
 
@@ -81,7 +130,13 @@ impl<'a> SparseColumn<'a> {
         let offsets = self.map.value_offsets();
         let end = |index: usize| usize::try_from(offsets[index]).unwrap_or(0);
         let entries = end(row)..end(row + 1);
-        entries.map(move |index| (self.dims.value(index), self.weights.value(index).to_f32()))
+        entries.map(move |index| {
+            let weight = match self.weights {
+                Weights::Half(weights) => weights.value(index).to_f32(),
+                Weights::Single(weights) => weights.value(index),
+            };
+            (self.dims.value(index), weight)
+        })
     }
 }
 
@@ -89,15 +144,22 @@ impl SparseColumn<'_> {
     /// The dot product of a row's sparse vector with a query, which must also be sorted by name. Uses `f64` so that the
     /// sum cannot overflow. Panics if `row` is out of range.
     pub fn dot(self, row: usize, query: &[Entry]) -> f64 {
-        let mut query = query.iter().peekable();
-        let mut sum = 0.0;
-        for (dim, weight) in self.entries(row) {
-            while query.next_if(|(query_dim, _)| **query_dim < *dim).is_some() {}
-            if let Some((_, query_weight)) = query.next_if(|(query_dim, _)| **query_dim == *dim) {
-                sum += f64::from(weight) * f64::from(*query_weight);
-            }
-        }
-        sum
+        self.shared(row, query)
+            .fold(0.0, |sum, (_, product)| sum + product)
+    }
+
+    /// The dimensions that a row shares with such a query: the position of each in the query, and the product of its weights.
+    pub fn shared(self, row: usize, query: &[Entry]) -> impl Iterator<Item = (usize, f64)> {
+        let mut query = query.iter().enumerate().peekable();
+        self.entries(row).filter_map(move |(dim, weight)| {
+            while query
+                .next_if(|(_, (query_dim, _))| **query_dim < *dim)
+                .is_some()
+            {}
+            let (position, (_, query_weight)) =
+                query.next_if(|(_, (query_dim, _))| **query_dim == *dim)?;
+            Some((position, f64::from(weight) * f64::from(*query_weight)))
+        })
     }
 }
 
@@ -105,15 +167,17 @@ impl SparseColumn<'_> {
 #[derive(Debug)]
 pub struct SparseBuilder {
     dims: StringBuilder,
-    weights: Vec<f16>,
+    width: Width,
+    weights: Vec<f32>,
     offsets: Vec<i32>,
     nulls: NullBufferBuilder,
 }
 
 impl SparseBuilder {
     /// Creates an empty column with capacity for `rows`.
-    pub fn new(rows: usize) -> Self {
+    pub fn new(width: Width, rows: usize) -> Self {
         Self {
+            width,
             dims: StringBuilder::new(),
             weights: Vec::new(),
             offsets: vec![0],
@@ -121,13 +185,13 @@ impl SparseBuilder {
         }
     }
 
-    /// Adds a sparse vector. Names must be sorted and unique, and weights must fit in f16.
+    /// Adds a sparse vector. Names must be sorted and unique, and weights must fit the width.
     ///
     /// Errors: `TooLarge` if the column would exceed 2 GiB.
     pub fn push(&mut self, entries: &[Entry]) -> Result<()> {
         for (dim, weight) in entries {
             super::offsets::push_text(&mut self.dims, dim)?;
-            self.weights.push(f16::from_f32(*weight));
+            self.weights.push(*weight);
         }
         let end =
             i32::try_from(self.weights.len()).map_err(|_| super::offsets::column_too_large())?;
@@ -145,7 +209,7 @@ impl SparseBuilder {
     pub(super) fn finish(mut self) -> Result<ArrayRef> {
         let arrow_error =
             |error| Error::internal("cannot build a column of maps").with_source(error);
-        let DataType::Map(field, ordered) = data_type() else {
+        let DataType::Map(field, ordered) = data_type(self.width) else {
             return Err(Error::internal("sparse vector type is not a map"));
         };
         let DataType::Struct(parts) = field.data_type() else {
@@ -153,7 +217,12 @@ impl SparseBuilder {
         };
         let values: Vec<ArrayRef> = vec![
             Arc::new(self.dims.finish()),
-            Arc::new(Float16Array::new(self.weights.into(), None)),
+            match self.width {
+                Width::Half => Arc::new(Float16Array::from_iter_values(
+                    self.weights.into_iter().map(f16::from_f32),
+                )),
+                Width::Single => Arc::new(Float32Array::from(self.weights)),
+            },
         ];
         let entries = StructArray::try_new(parts.clone(), values, None).map_err(arrow_error)?;
         let offsets = OffsetBuffer::new(ScalarBuffer::from(self.offsets));

@@ -2,6 +2,7 @@
 
 use super::fields::{Fields, unembedded_texts};
 use crate::error::{Error, Result};
+use crate::types::json::terms_name;
 use crate::types::multi_vector::encoded_list;
 use crate::types::nesting::{Container, is_below};
 use crate::types::{AttributeSchema, AttributeType, DocId, NamespaceSchema, Value, limits, system};
@@ -68,6 +69,34 @@ pub fn merge_schemas(
                     describe(attribute),
                 ));
             }
+            (_, Some(our_attribute)) if our_attribute.metric != attribute.metric => {
+                let [ours, theirs] = [ours, theirs].map(|schema| {
+                    schema
+                        .metric_by_name(name)
+                        .map_or("none", |metric| metric.name())
+                });
+                return Err(mismatch(
+                    &format!("the distance metric of `{name}`"),
+                    ours,
+                    theirs,
+                ));
+            }
+            (None, None)
+                if theirs.nesting.is_terms(name)
+                    && theirs
+                        .nesting
+                        .source_list(name)
+                        .is_some_and(|json| ours.get(json).is_some()) =>
+            {
+                return Err(mismatch(
+                    &format!(
+                        "attribute `{}`",
+                        theirs.nesting.source_list(name).unwrap_or(name)
+                    ),
+                    "not filterable",
+                    "filterable JSON",
+                ));
+            }
             (None, None) => {
                 add_attribute(&mut merged_schema, name, attribute, ours.id_kind.is_some())?
             }
@@ -109,6 +138,13 @@ pub fn merge_schemas(
     merged_schema.metric = merged_schema
         .metric
         .filter(|_| merged_schema.needs_metric());
+    for (name, text) in theirs
+        .annotations
+        .iter()
+        .filter(|(name, _)| ours.annotations.get(*name) == base.annotations.get(*name))
+    {
+        merged_schema.annotations.insert(name.clone(), text.clone());
+    }
     merge_containers(&mut merged_schema, base, ours, theirs)?;
     check_lists(&merged_schema, ours, theirs)?;
     Ok(merged_schema)
@@ -204,6 +240,10 @@ fn check_lists(
 ) -> Result<()> {
     let role = |schema: &NamespaceSchema, name: &str| match schema.nesting.source_list(name) {
         Some(list) => format!("part of the list of objects `{list}`"),
+        None if schema.nesting.is_json(name) && schema.get(&terms_name(name)).is_some() => {
+            "filterable JSON".to_owned()
+        }
+        None if schema.nesting.is_json(name) => "JSON".to_owned(),
         None if is_list(schema, name) => "a list of objects".to_owned(),
         None => "a plain attribute".to_owned(),
     };
@@ -322,7 +362,9 @@ fn add_attribute(
         ));
     }
     if let Some(shape) = attribute.multi_vector {
-        return merged_schema.add_multi_vector(name, shape).map(drop);
+        merged_schema.add_multi_vector(name, shape)?;
+        merged_schema.set_own_metric(name, attribute.metric);
+        return Ok(());
     }
     let id = merged_schema.add(name, attribute.kind, attribute.filterable)?;
     merged_schema.attributes.insert(

@@ -14,9 +14,14 @@ impl Attribute {
     /// An attribute of any type.
     pub fn new(kind: AttributeType) -> Self {
         Self(AttributeSpec {
-            sparse_knn: kind == AttributeType::Sparse,
+            sparse_knn: kind.is_sparse(),
             ..AttributeSpec::plain(kind)
         })
+    }
+
+    /// Any JSON, which filters can test by path. A result has its text.
+    pub fn json() -> Self {
+        Self(AttributeSpec::json())
     }
 
     /// A single value.

@@ -38,6 +38,8 @@ impl Debug for SchemaText<'_> {
             id_kind,
             attributes,
             drops,
+            // The library sets none.
+            annotations: _,
         } = self.0;
         let attributes: BTreeMap<_, _> = attributes
             .iter()
@@ -67,6 +69,9 @@ impl Debug for AttributeText<'_> {
             embed,
             multi_vector,
             tenant,
+            is_json,
+            optional,
+            idf,
         } = self.0;
         let mut text = f.debug_struct("AttributeSpec");
         text.field("kind", kind)
@@ -78,10 +83,13 @@ impl Debug for AttributeText<'_> {
             .field("metric", metric)
             .field("sparse_knn", sparse_knn);
         // These came later, and are written only up to the last one that is set. A new option goes at their end.
-        let later_options: [(&str, &dyn Debug, bool); 3] = [
+        let later_options: [(&str, &dyn Debug, bool); 6] = [
             ("embed", embed, embed.is_some()),
             ("multi_vector", multi_vector, multi_vector.is_some()),
             ("tenant", tenant, tenant.is_some()),
+            ("is_json", is_json, *is_json),
+            ("optional", optional, *optional),
+            ("idf", idf, idf.is_some()),
         ];
         let last_set = later_options.iter().rposition(|(.., is_set)| *is_set);
         for (name, value, _) in &later_options[..last_set.map_or(0, |last| last + 1)] {

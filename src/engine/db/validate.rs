@@ -162,7 +162,11 @@ fn check_filter_node(filter: &Filter, depth: usize) -> Result<()> {
         Filter::And(children) | Filter::Or(children) => children
             .iter()
             .try_for_each(|child| check_filter_node(child, depth + 1)),
-        Filter::Not(child) => check_filter_node(child, depth + 1),
+        Filter::Not(child)
+        | Filter::Json {
+            test: crate::types::filter::JsonTest::Element(child),
+            ..
+        } => check_filter_node(child, depth + 1),
         Filter::Fuzzy { edits, .. } => edits
             .iter()
             .try_for_each(|&(min_chars, distance)| check_fuzzy_step(min_chars, distance)),

@@ -185,6 +185,7 @@ impl Write {
                 filter: filter.into_tree()?,
                 attributes,
                 allow_partial: self.allows_partial,
+                edits: Default::default(),
             };
             if changes.patch_by_filter.replace(patch).is_some() {
                 return Err(Error::invalid("a write has at most one `patch_by_filter`"));

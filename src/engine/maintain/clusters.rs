@@ -19,7 +19,7 @@ pub(crate) async fn clusters_to_share(
     rows: u64,
 ) -> SharedClusters {
     let mut shared = SharedClusters::new();
-    let (Some(metric), Ok(vectors)) = (view.schema.metric, u32::try_from(rows)) else {
+    let Ok(vectors) = u32::try_from(rows) else {
         return shared;
     };
     let segments = view.state.segments.iter();
@@ -29,7 +29,9 @@ pub(crate) async fn clusters_to_share(
     segments.sort_by_key(|segment| Reverse(segment.rows));
     segments.truncate(CANDIDATE_SEGMENTS_MAX);
     for (_, attribute) in view.schema.vectors() {
-        let AttributeType::Vector { dims, element } = attribute.kind else {
+        let (AttributeType::Vector { dims, element }, Some(metric)) =
+            (attribute.kind, view.schema.index_metric(attribute.id))
+        else {
             continue;
         };
         if !is_indexed(rows, dims as usize * element.bytes()) {

@@ -17,6 +17,7 @@ mod estimate;
 mod execute;
 mod explain;
 mod fetch;
+mod idf;
 mod index_fallback;
 mod matching;
 mod merge;

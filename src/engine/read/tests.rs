@@ -120,7 +120,9 @@ fn value(seed: &mut Seed, kind: AttributeType) -> Value {
         }
         AttributeType::ArrayUnknown => Value::Array([].into()),
         AttributeType::Bytes => Value::Bytes([seed.below(3) as u8].into()),
-        AttributeType::Sparse => Value::Sparse([("a".into(), seed.below(3) as f32)].into()),
+        AttributeType::Sparse | AttributeType::SparseF32 => {
+            Value::Sparse([("a".into(), seed.below(3) as f32)].into())
+        }
         AttributeType::Vector { dims, .. } => {
             let components = (0..dims).map(|_| seed.below(3) as f32 - 1.0);
             Value::Vector(components.collect())

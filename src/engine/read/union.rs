@@ -64,6 +64,11 @@ pub(crate) async fn run(
         let name = &namespace.name;
         let subqueries =
             subqueries.map_err(|error| error.within(&format!("namespace `{name}`")))?;
+        if super::idf::applies(request, &schema) {
+            return Err(crate::error::Error::invalid(
+                "`namespaces` cannot be combined with `idf`, which counts the rows of one",
+            ));
+        }
         if !request.explain {
             check_unindexed_scan(&subqueries, view)?;
         }

@@ -8,14 +8,14 @@ use super::output::{ScanStats, SubqueryOutput};
 use super::scan::policy;
 use super::source::{Source, Spread};
 use super::warmup::spawn_warmup;
-use super::{execute, explain};
+use super::{execute, explain, idf};
 use crate::boxed;
 use crate::error::Result;
 use crate::lsm::SegmentId;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, Period, ReportDue, View, degraded, not_found};
 use crate::query::cursor::Cursor;
-use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
+use crate::query::reply::{Coverage, QueryResponse, SearchReport, SubqueryResult};
 use crate::query::request::{QueryRequest, Subquery};
 use crate::telemetry::Span;
 use crate::types::NamespaceSchema;
@@ -80,6 +80,8 @@ pub(super) async fn run_view(
             next: None,
             stats: ScanStats::default(),
         }
+    } else if idf::applies(request, &source.schema) {
+        run_weighed(namespace, &source, request).await?
     } else {
         execute::run(namespace, &source, request, subqueries).await?
     };
@@ -129,6 +131,17 @@ pub(super) async fn run_view(
             .put(key, request, view, period, &response);
     }
     Ok(response)
+}
+
+#[boxed]
+async fn run_weighed(
+    namespace: &Namespace,
+    source: &Source,
+    request: &QueryRequest,
+) -> Result<SubqueryOutput<(Vec<SubqueryResult>, Vec<SearchReport>)>> {
+    let request = idf::weigh(source, request).await?;
+    let subqueries = bind_off_loop(&request, &source.schema, &source.compute).await?;
+    execute::run(namespace, source, &request, subqueries).await
 }
 
 /// Finds the rows of a view that a request may see, and the period in which they stay the same. `schema` is the one that it may see.

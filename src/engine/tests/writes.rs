@@ -57,6 +57,7 @@ fn patch_where(filter: Filter, attributes: &[(&str, RawValue)]) -> WriteBatch {
         filter,
         attributes: document(0, attributes).attributes,
         allow_partial: false,
+        edits: Default::default(),
     });
     batch
 }

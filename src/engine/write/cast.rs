@@ -44,6 +44,7 @@ pub(super) async fn write_with_casts(
         filter: Filter::And(Vec::new()),
         attributes: Vec::new(),
         allow_partial: false,
+        edits: Default::default(),
     };
     let cast_batch = WriteBatch {
         changes: WriteChanges::Documents(DocumentChanges {

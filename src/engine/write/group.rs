@@ -479,6 +479,9 @@ pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result
         return Ok(());
     }
     let features = match level {
+        NamespaceSchema::JSON_LEVEL => {
+            "JSON attributes, `{}f32`, `idf` and a metric for one vector"
+        }
         NamespaceSchema::DERIVED_TERMS_LEVEL => "attributes with the tokenizer `multilingual_v2`",
         NamespaceSchema::TENANT_LEVEL => "tenant attributes",
         NamespaceSchema::STOPWORDS_LEVEL => "the stop words of this language",

@@ -198,7 +198,18 @@ impl<'a> RequestStager<'a> {
             .patches
             .iter()
             .map(|id| (id.clone(), 0, None));
-        let patched_rows = self.apply_patches(patches, patch, None)?;
+        let mut patched_rows = self.apply_patches(patches, patch, None)?;
+        let edits = self
+            .request
+            .documents()
+            .patch_by_filter
+            .iter()
+            .flat_map(|patch| &patch.edits);
+        if let Some((_, rows)) = &mut patched_rows {
+            for (name, edits) in edits {
+                *rows = rows::json::edit_rows(rows, &self.bound_write.schema, name, edits)?;
+            }
+        }
         self.record_patched(patched_rows);
         Ok(())
     }

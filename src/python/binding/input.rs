@@ -195,12 +195,15 @@ fn to_list<'py>(
         RawValue::Int(integer) => RawValue::integer_of(*integer as f64).map(|_| *integer as f64),
         _ => None,
     };
+    // JSON keeps integers beside floats.
+    let is_integer = |item: &RawValue| matches!(item, RawValue::Int(_));
+    let integers = items.iter().all(is_integer);
+    let is_uniform = integers || !items.iter().any(is_integer);
     Ok(
         match items.iter().map(exact_number).collect::<Option<Vec<f64>>>() {
-            Some(values) if !values.is_empty() => RawValue::Numbers {
-                values,
-                integers: items.iter().all(|item| matches!(item, RawValue::Int(_))),
-            },
+            Some(values) if is_uniform && !values.is_empty() => {
+                RawValue::Numbers { values, integers }
+            }
             _ => RawValue::Array(items),
         },
     )

@@ -12,6 +12,7 @@ use serde_json::{Value as Json, json};
 use super::bound::{fit, skip_text};
 use crate::error::{Error, Result};
 use crate::types::document::RawValue;
+use crate::types::json::terms_name;
 use crate::types::{AttributeType, IdKind, NamespaceName, NamespaceSchema};
 
 const DOCUMENTS_MAX: usize = 50;
@@ -75,13 +76,13 @@ pub(super) async fn describe_namespace(
         .await?
         .describe()
         .await?;
-    let attributes = description
-        .schema
-        .attributes
-        .iter()
-        .filter(|(name, _)| !name.starts_with('$'));
-    let attributes = attributes.map(|(name, attribute)| {
-        json!({"name": name, "type": attribute.type_name(), "searchable": attribute.full_text.is_some(), "filterable": attribute.filterable})
+    let schema = &description.schema;
+    let attributes = schema
+        .type_names()
+        .filter(|(name, ..)| !name.starts_with('$'));
+    let attributes = attributes.map(|(name, attribute, kind)| {
+        let is_filterable = attribute.filterable || schema.get(&terms_name(name)).is_some();
+        json!({"name": name, "type": kind, "searchable": attribute.full_text.is_some(), "filterable": is_filterable})
     });
     let id_type = description.schema.id_kind.map(IdKind::name);
     let result = json!({"document_count": description.rows, "id_type": id_type, "attributes": attributes.collect::<Json>()});
@@ -423,9 +424,7 @@ fn check_count(subject: &str, count: usize, max: usize) -> Result<usize> {
 /// Makes a query return the attributes in `names`, or else all, but never vectors.
 fn select_attributes(body: &mut Json, schema: &NamespaceSchema, names: Vec<String>) -> Result<()> {
     let vectors = schema.attributes.iter().filter(|(_, attribute)| {
-        attribute.kind.is_vector()
-            || attribute.kind == AttributeType::Sparse
-            || attribute.multi_vector.is_some()
+        attribute.kind.is_vector() || attribute.kind.is_sparse() || attribute.multi_vector.is_some()
     });
     let mut vectors = vectors.map(|(name, _)| name);
     if names.is_empty() {

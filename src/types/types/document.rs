@@ -171,6 +171,15 @@ pub struct AttributeSpec {
     /// `tenant`, if given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<bool>,
+    /// Whether the type is `json`, for which `kind` is a string.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_json: bool,
+    /// Whether documents may lack this dense vector, also if the first write declares it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub optional: bool,
+    /// `sparse_knn.idf`, if given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idf: Option<bool>,
 }
 
 /// Tells a field that is null from one that is absent.
@@ -195,6 +204,17 @@ impl AttributeSpec {
             embed: None,
             multi_vector: None,
             tenant: None,
+            is_json: false,
+            optional: false,
+            idf: None,
+        }
+    }
+
+    /// The type `json`.
+    pub fn json() -> Self {
+        Self {
+            is_json: true,
+            ..Self::plain(AttributeType::Scalar(super::ScalarType::String))
         }
     }
 }
@@ -209,4 +229,7 @@ pub struct SchemaSpec {
     pub attributes: BTreeMap<String, AttributeSpec>,
     /// Attributes to drop with all their values, before the rest of the request is processed.
     pub drops: BTreeSet<String>,
+    /// Annotations to set, or to remove where `None`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, Option<String>>,
 }

@@ -1,10 +1,13 @@
 //! The filter syntax tree, before binding to a schema.
 
-use std::ops::Bound;
+use std::collections::BTreeSet;
+use std::ops::{Bound, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
 use super::document::RawValue;
+use super::geo::Region;
+use super::json::JsonPath;
 use super::tokens::QueryTokens;
 
 /// A comparison that takes one value, `null` included.
@@ -159,6 +162,53 @@ impl TokenOp {
     }
 }
 
+/// A test of the values at a path. Unless it says otherwise, it holds if any value or element of a list passes, and a value of
+/// another type does not.
+#[derive(Debug, Clone, PartialEq, Hash, Serialize, Deserialize)]
+pub enum JsonTest {
+    /// Equal to one of these scalars, and of its type: 1 is not 1.0.
+    OneOf(Vec<RawValue>),
+    /// Neither null nor one of these scalars.
+    NoneOf(Vec<RawValue>),
+    /// A number, as the order bits of its `f64`.
+    Numbers(RangeInclusive<u64>),
+    /// A text that is a date or a time, as the order bits of its microseconds.
+    Times(RangeInclusive<u64>),
+    /// A text, by its bytes.
+    Texts(TermRange),
+    /// A text that begins with this one.
+    Prefix(String),
+    /// A text with the words of this one.
+    Words(TokenOp, String, Box<WordRules>),
+    /// A point in the region.
+    Within(Region),
+    /// A stored null.
+    Null,
+    /// No value but nulls and empty lists.
+    Empty,
+    /// A list of so many elements. Null and a missing value count as 0, and any other value as 1.
+    Count(RangeInclusive<u64>),
+    /// An object in a list for which a filter holds, whose leaves are tests with paths into that object.
+    Element(Box<Filter>),
+}
+
+/// The way in which [`JsonTest::Words`] cuts texts. By default, words are the runs of letters and digits, in any case.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct WordRules {
+    /// Whether only white space ends a word.
+    pub keeps_punctuation: bool,
+    /// Whether upper and lower case differ.
+    pub keeps_case: bool,
+    /// Whether a word of the query finds all that begin with it.
+    pub matches_prefixes: bool,
+    /// Shorter words are left out.
+    pub min_chars: usize,
+    /// Longer words are left out, or cut if they are prefixes.
+    pub max_chars: Option<usize>,
+    /// Words that are left out, except as prefixes.
+    pub stop_words: BTreeSet<String>,
+}
+
 impl Filter {
     /// The conjunction of the filters that are set; `None` if none is.
     pub fn both(first: Option<Self>, second: Option<Self>) -> Option<Self> {
@@ -166,6 +216,23 @@ impl Filter {
             .into_iter()
             .chain(second)
             .reduce(|first, second| Self::And(vec![first, second]))
+    }
+
+    /// The attribute that a leaf names.
+    pub fn attribute(&self) -> Option<&str> {
+        match self {
+            Self::And(_) | Self::Or(_) | Self::Not(_) | Self::Id(_) => None,
+            Self::Compare { attribute, .. }
+            | Self::Present { attribute }
+            | Self::In { attribute, .. }
+            | Self::List { attribute, .. }
+            | Self::Tokens { attribute, .. }
+            | Self::Terms { attribute, .. }
+            | Self::TermRange { attribute, .. }
+            | Self::Fuzzy { attribute, .. }
+            | Self::Pattern { attribute, .. }
+            | Self::Json { attribute, .. } => Some(attribute),
+        }
     }
 
     /// Counts the bytes of the texts that are to be split into tokens.
@@ -184,6 +251,14 @@ impl Filter {
                 ..
             } => texts.iter().map(text_bytes).sum(),
             Self::Tokens { value, .. } => text_bytes(value),
+            Self::Json {
+                test: JsonTest::Words(_, text, _),
+                ..
+            } => text.len(),
+            Self::Json {
+                test: JsonTest::Element(filter),
+                ..
+            } => filter.token_bytes(),
             _ => 0,
         }
     }
@@ -200,6 +275,7 @@ impl Filter {
             | Self::In { .. }
             | Self::List { .. }
             | Self::Terms { .. }
+            | Self::Json { .. }
             | Self::Tokens { .. } => 0,
         }
     }
@@ -300,5 +376,14 @@ pub enum Filter {
         op: PatternOp,
         /// The operand, which should be text.
         value: RawValue,
+    },
+    /// A test inside an attribute of type `json`.
+    Json {
+        /// Attribute name, which may go on with the start of the path.
+        attribute: String,
+        /// The path, or its rest.
+        path: JsonPath,
+        /// The test.
+        test: JsonTest,
     },
 }

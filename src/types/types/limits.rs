@@ -84,6 +84,8 @@ pub const OTHER_NAMESPACES_MAX: usize = 15;
 pub const EXAMPLE_ROWS_MAX: usize = 256;
 /// Rows that a query with `diversity` chooses from.
 pub const DIVERSITY_CANDIDATES_MAX: usize = 1_000;
+/// Bytes of the annotations of a schema, which every manifest holds.
+pub const ANNOTATION_BYTES_MAX: usize = 256 << 10;
 /// Aliases of one namespace.
 pub const ALIASES_MAX: usize = 32;
 /// Largest request body, in bytes, as sent and decoded: one request is one slot until larger requests are

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::json::{JsonPath, invalid_path};
+use crate::error::Result;
+
 /// The JSON structure at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -13,6 +16,8 @@ pub enum Container {
     /// A list of objects. The attribute of this name holds each element as JSON text. The attributes below it are derived for
     /// filters and search: each lists the values of all elements at its path.
     List,
+    /// Any JSON. The attribute of this name holds its text, and the only attribute below it is derived (`json.rs`).
+    Json,
 }
 
 /// The containers of a schema, by path.
@@ -37,9 +42,40 @@ impl Containers {
         prefixes.filter(move |path| self.get(path) == Some(kind))
     }
 
-    /// The list of objects that an attribute is derived from, if any.
+    /// The list of objects or the JSON attribute that an attribute is derived from, if any.
     pub fn source_list<'a>(&self, name: &'a str) -> Option<&'a str> {
-        self.ancestors(name, Container::List).next()
+        let mut prefixes = name.match_indices('.').filter_map(|(at, _)| name.get(..at));
+        prefixes.find(|path| matches!(self.get(path), Some(Container::List | Container::Json)))
+    }
+
+    /// Whether an attribute is of type `json`.
+    pub fn is_json(&self, name: &str) -> bool {
+        self.get(name) == Some(Container::Json)
+    }
+
+    /// Whether an attribute holds the terms of one of type `json`, which no user sees.
+    pub fn is_terms(&self, name: &str) -> bool {
+        self.ancestors(name, Container::Json).next().is_some()
+    }
+
+    /// Splits a name into a JSON attribute and a path; `None` if it begins with no such attribute. Errors: `InvalidRequest`.
+    pub fn json_path<'a>(&self, name: &'a str) -> Result<Option<(&'a str, JsonPath)>> {
+        let ends = name
+            .match_indices(['.', '['])
+            .map(|(at, _)| at)
+            .chain([name.len()]);
+        let mut splits = ends
+            .take_while(|end| *end <= super::limits::ATTRIBUTE_NAME_BYTES_MAX)
+            .map(|end| name.split_at(end));
+        let split = splits.find(|(attribute, _)| self.is_json(attribute));
+        split
+            .map(|(attribute, steps)| {
+                Ok((
+                    attribute,
+                    JsonPath::parse_steps(steps).ok_or_else(|| invalid_path(name))?,
+                ))
+            })
+            .transpose()
     }
 
     /// Whether `name` is `path`, or lies inside a container there.

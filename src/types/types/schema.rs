@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::embedding::Embedding;
 use super::multi_vector::{self, MultiVector};
-use super::nesting::Containers;
-use super::{AttributeType, FullText, IdKind, ScalarType, Value, VectorElement, limits, system};
+use super::nesting::{Container, Containers, is_below};
+use super::{
+    AttributeType, FullText, IdKind, ScalarType, Value, VectorElement, json, limits, system,
+};
 use crate::error::{Error, Result};
 
 /// The permanent number of an attribute, never reused: dropping and re-adding a name makes a new one.
@@ -21,7 +23,7 @@ impl AttrId {
     pub const SEQ: Self = Self(2_147_483_538);
 }
 
-/// A vector distance function. Smaller is nearer for all three.
+/// A vector distance function. Smaller is nearer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DistanceMetric {
@@ -32,10 +34,12 @@ pub enum DistanceMetric {
     EuclideanSquared,
     /// `-(a . b)`, negated so that smaller is nearer. An Elacsym extension.
     DotProduct,
+    /// Sum of absolute differences. Only an attribute can have it, and every search scans its vectors. An Elacsym extension.
+    Manhattan,
 }
 
 impl DistanceMetric {
-    /// All metrics.
+    /// The metrics that a namespace can have, which are those with an index.
     pub const ALL: [Self; 3] = [Self::Cosine, Self::EuclideanSquared, Self::DotProduct];
 
     /// The name the API uses.
@@ -44,10 +48,16 @@ impl DistanceMetric {
             Self::Cosine => "cosine_distance",
             Self::EuclideanSquared => "euclidean_squared",
             Self::DotProduct => "dot_product",
+            Self::Manhattan => "manhattan",
         }
     }
 
-    /// Parses the API's spelling.
+    /// Whether vectors get codes and clusters for it.
+    pub fn has_index(self) -> bool {
+        self != Self::Manhattan
+    }
+
+    /// Parses the API's spelling of a namespace's metric.
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|metric| metric.name() == text)
     }
@@ -87,6 +97,12 @@ pub struct AttributeSchema {
     /// The shape of the values, if these bytes are a list of vectors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub multi_vector: Option<MultiVector>,
+    /// The metric of these vectors, if that is not the namespace's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metric: Option<DistanceMetric>,
+    /// Whether queries of this sparse vector weigh each dimension by its inverse document frequency.
+    #[serde(default, skip_serializing_if = "is_off")]
+    pub idf: bool,
 }
 
 impl AttributeSchema {
@@ -108,12 +124,12 @@ fn is_off(option: &bool) -> bool {
     !option
 }
 
-/// The schema of a namespace: one id kind, one metric, named attributes. Empty until the first write.
+/// The schema of a namespace: one id kind, a metric, named attributes. Empty until the first write.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct NamespaceSchema {
     /// The kind of its ids; `None` before the first document.
     pub id_kind: Option<IdKind>,
-    /// The metric of all its vectors; `None` while it has none.
+    /// The metric of the vectors without their own; `None` while it has none.
     pub metric: Option<DistanceMetric>,
     /// Attributes by name.
     pub attributes: BTreeMap<String, AttributeSchema>,
@@ -122,6 +138,9 @@ pub struct NamespaceSchema {
     /// The paths that hold objects.
     #[serde(default, skip_serializing_if = "Containers::is_empty")]
     pub nesting: Containers,
+    /// Texts by name that a protocol keeps with the schema. The engine does not read them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 impl NamespaceSchema {
@@ -143,13 +162,28 @@ impl NamespaceSchema {
     /// The format level that introduced the tokenizer `multilingual_v2`.
     pub const DERIVED_TERMS_LEVEL: u16 = 12;
 
+    /// The format level that introduced JSON attributes, a metric for each vector, `{}f32`, `idf` and annotations.
+    pub const JSON_LEVEL: u16 = 13;
+
     /// The format level that a reader must support: an older one would return hidden documents, or take the schema for damage.
     pub fn level(&self) -> u16 {
         let mut texts = self
             .attributes
             .values()
             .filter_map(|attribute| attribute.full_text);
-        if (texts.clone()).any(|text| text.analysis.tokenizer == super::Tokenizer::MultilingualV2) {
+        let is_later = |attribute: &AttributeSchema| {
+            attribute.metric.is_some()
+                || attribute.idf
+                || attribute.kind == AttributeType::SparseF32
+        };
+        if self.attributes.values().any(is_later)
+            || self.nesting.0.values().any(|kind| *kind == Container::Json)
+            || !self.annotations.is_empty()
+        {
+            Self::JSON_LEVEL
+        } else if (texts.clone())
+            .any(|text| text.analysis.tokenizer == super::Tokenizer::MultilingualV2)
+        {
             Self::DERIVED_TERMS_LEVEL
         } else if self.tenant().is_some() {
             Self::TENANT_LEVEL
@@ -278,8 +312,82 @@ impl NamespaceSchema {
 
     /// Whether any attribute is searched by the namespace's metric.
     pub fn needs_metric(&self) -> bool {
-        (self.attributes.values())
-            .any(|attribute| attribute.kind.is_vector() || attribute.multi_vector.is_some())
+        let mut attributes = self.attributes.values();
+        attributes.any(|attribute| {
+            attribute.metric.is_none()
+                && (attribute.kind.is_vector() || attribute.multi_vector.is_some())
+        })
+    }
+
+    /// The metric of a vector attribute, or of a list of vectors.
+    pub fn metric_of(&self, attr: AttrId) -> Option<DistanceMetric> {
+        self.by_id(attr)
+            .and_then(|attribute| attribute.metric)
+            .or(self.metric)
+    }
+
+    /// Like [`metric_of`](Self::metric_of), by name.
+    pub fn metric_by_name(&self, name: &str) -> Option<DistanceMetric> {
+        self.get(name)
+            .and_then(|attribute| attribute.metric)
+            .or(self.metric)
+    }
+
+    /// The metric of an attribute's indexes; `None` if it gets none.
+    pub fn index_metric(&self, attr: AttrId) -> Option<DistanceMetric> {
+        self.metric_of(attr).filter(|metric| metric.has_index())
+    }
+
+    /// Gives a new attribute, and its hidden vector, a metric of its own.
+    pub fn set_own_metric(&mut self, name: &str, metric: Option<DistanceMetric>) {
+        for name in [name.to_owned(), multi_vector::encoding_name(name)] {
+            self.attributes
+                .entry(name)
+                .and_modify(|attribute| attribute.metric = metric);
+        }
+    }
+
+    /// Adds an attribute of type `json`, and its terms if it is filterable. Errors: as `add`; `InvalidRequest` if the path is in use.
+    pub fn add_json(&mut self, name: &str, is_filterable: bool) -> Result<()> {
+        let mut names = self.attributes.keys().chain(self.nesting.0.keys());
+        let other = names
+            .find(|other| *other == name || is_below(other, name))
+            .map(String::as_str);
+        if let Some(other) = other.or(self.nesting.source_list(name)) {
+            return Err(Error::invalid(format!(
+                "attribute `{name}` cannot be of type json beside `{other}`: choose another name"
+            )));
+        }
+        self.add(name, AttributeType::Scalar(ScalarType::String), false)?;
+        if is_filterable {
+            self.add(
+                &json::terms_name(name),
+                AttributeType::Array(ScalarType::String),
+                true,
+            )?;
+        }
+        self.nesting.0.insert(name.to_owned(), Container::Json);
+        Ok(())
+    }
+
+    /// The attributes that users see, each with its type as the API spells it.
+    pub fn type_names(&self) -> impl Iterator<Item = (&str, &AttributeSchema, String)> {
+        let is_shown = |name: &str| {
+            name != system::DELETED_AT
+                && multi_vector::encoded_list(name).is_none()
+                && !self.nesting.is_terms(name)
+        };
+        self.attributes
+            .iter()
+            .filter(move |(name, _)| is_shown(name))
+            .map(|(name, attribute)| {
+                let kind = if self.nesting.is_json(name) {
+                    json::TYPE_NAME.to_owned()
+                } else {
+                    attribute.type_name()
+                };
+                (name.as_str(), attribute, kind)
+            })
     }
 
     /// Adds a list of vectors, and its hidden vector if it is indexed. Errors: as `add`.
@@ -346,6 +454,8 @@ impl NamespaceSchema {
             optional: false,
             embedding: None,
             multi_vector: None,
+            metric: None,
+            idf: false,
         };
         schema.attributes.insert("$seq".to_owned(), seq);
         schema
@@ -392,6 +502,8 @@ impl NamespaceSchema {
                 optional: false,
                 embedding: None,
                 multi_vector: None,
+                metric: None,
+                idf: false,
             },
         );
         id

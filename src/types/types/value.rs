@@ -109,6 +109,8 @@ pub enum AttributeType {
         /// The element type.
         element: VectorElement,
     },
+    /// A sparse vector with exact weights, which also matches at a score of 0 or less: `{}f32`.
+    SparseF32,
 }
 
 impl AttributeType {
@@ -133,6 +135,7 @@ impl AttributeType {
         match text {
             "bytes" => Some(Self::Bytes),
             "{}f16" => Some(Self::Sparse),
+            "{}f32" => Some(Self::SparseF32),
             _ => scalar(text).map(Self::Scalar),
         }
     }
@@ -141,8 +144,13 @@ impl AttributeType {
     pub fn may_filter(self) -> bool {
         match self {
             Self::Scalar(_) | Self::Array(_) | Self::ArrayUnknown => true,
-            Self::Bytes | Self::Sparse | Self::Vector { .. } => false,
+            Self::Bytes | Self::Sparse | Self::SparseF32 | Self::Vector { .. } => false,
         }
+    }
+
+    /// Whether it is a sparse vector.
+    pub fn is_sparse(self) -> bool {
+        matches!(self, Self::Sparse | Self::SparseF32)
     }
 
     /// Whether it is a dense vector.
@@ -173,6 +181,7 @@ impl fmt::Display for AttributeType {
             Self::ArrayUnknown => f.write_str("[]unknown"),
             Self::Bytes => f.write_str("bytes"),
             Self::Sparse => f.write_str("{}f16"),
+            Self::SparseF32 => f.write_str("{}f32"),
             Self::Vector { dims, element } => write!(f, "[{dims}]{}", element.name()),
         }
     }

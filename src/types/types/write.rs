@@ -9,6 +9,7 @@ use super::condition::Condition;
 use super::document::{Document, RawValue, SchemaSpec};
 use super::embedding::{BackfillTexts, EmbedChange, Embedding, EmbeddingUsage};
 use super::filter::Filter;
+use super::json::JsonEdit;
 use super::operation::{DocumentOperation, OperationFailure};
 use super::system::Purge;
 use super::{DistanceMetric, NamespaceSchema};
@@ -373,6 +374,9 @@ pub struct PatchByFilter {
     pub filter: Filter,
     /// Attributes to set, or to remove where null.
     pub attributes: Vec<(Arc<str>, RawValue)>,
+    /// Changes inside attributes of type `json`, by attribute. They apply last.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub edits: BTreeMap<String, Vec<JsonEdit>>,
     /// Whether to patch up to the per-request limit if more rows match.
     pub allow_partial: bool,
 }

@@ -93,7 +93,9 @@ pub fn space(
     let lengths: Vec<f64> = lengths.collect();
     let outlier_limit = match metric {
         DistanceMetric::Cosine => f32::INFINITY,
-        DistanceMetric::EuclideanSquared | DistanceMetric::DotProduct => {
+        DistanceMetric::EuclideanSquared
+        | DistanceMetric::DotProduct
+        | DistanceMetric::Manhattan => {
             let lengths = lengths.iter().filter(|length| **length > 0.0);
             outliers::limit(
                 lengths.map(|length| *length as f32).collect(),

@@ -157,7 +157,9 @@ impl Clusters {
         });
         let spread_bias = match space.metric() {
             DistanceMetric::Cosine => COSINE_SPREAD_BIAS,
-            DistanceMetric::EuclideanSquared | DistanceMetric::DotProduct => 0.0,
+            DistanceMetric::EuclideanSquared
+            | DistanceMetric::DotProduct
+            | DistanceMetric::Manhattan => 0.0,
         };
         Self {
             dims,

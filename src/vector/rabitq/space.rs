@@ -105,7 +105,9 @@ impl Space {
                 0.0 => 0.0,
                 length => 1.0 / length,
             },
-            DistanceMetric::EuclideanSquared | DistanceMetric::DotProduct => 1.0,
+            DistanceMetric::EuclideanSquared
+            | DistanceMetric::DotProduct
+            | DistanceMetric::Manhattan => 1.0,
         };
         let centred_vector = vector
             .iter()
@@ -128,7 +130,7 @@ impl Space {
     /// The metric-specific offset added to a row's squared euclidean distance.
     pub(crate) fn distance_offset(&self, placed: &[f32]) -> f32 {
         match self.metric {
-            DistanceMetric::EuclideanSquared => 0.0,
+            DistanceMetric::EuclideanSquared | DistanceMetric::Manhattan => 0.0,
             // The zero vector is at distance 1 from every unit vector, but must score as orthogonal: 2.
             DistanceMetric::Cosine => f32::from(u8::from(placed == &*self.origin)),
             DistanceMetric::DotProduct => {

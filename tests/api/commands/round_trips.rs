@@ -1,4 +1,4 @@
-//! Lists of vectors keep their values and options through `export` and `import`.
+//! Lists of vectors and JSON keep their values and options through `export` and `import`.
 
 use serde_json::{Value, json};
 
@@ -58,5 +58,51 @@ fn lists_of_vectors_keep_their_index_and_metric_in_every_format() {
             ],
         );
         assert_eq!(index_of(&copy), index("cosine_distance"));
+    }
+}
+
+#[test]
+fn json_keeps_its_values_and_each_vector_its_metric_in_every_format() {
+    let values = [
+        json!({"a": [1, 2.5, null], "b.c": {}}),
+        json!("1"),
+        json!(-1),
+        json!(["1", {"a": "=1"}]),
+        json!(""),
+        json!([1.5, 2.5]),
+    ];
+    let row = |(id, value)| json!({"id": id, "meta": value, "place": {"x": id}, "near": [1.0, 0.5], "far": [2.0, 0.5], "words": {"a": 70_000.5}});
+    let rows = Value::from_iter((1..).zip(values).map(row));
+    let dir = folder(&[("a.json", rows.to_string().as_bytes())]);
+    let dir = dir.path();
+    let vector = |metric| json!({"type": "[2]f32", "ann": {"distance_metric": metric}});
+    let words =
+        json!({"type": "{}f32", "sparse_knn": {"distance_metric": "dot_product", "idf": true}});
+    let schema = json!({"meta": "json", "near": vector("dot_product"), "far": vector("manhattan"), "words": words});
+    done(
+        dir,
+        &[
+            "import",
+            "a.json",
+            "-n",
+            "t",
+            "--nested",
+            "--schema",
+            &schema.to_string(),
+        ],
+    );
+    let export = |name: &str| {
+        done(dir, &["export", name, "-o", "again.json"]);
+        ["again.json", "again.json.schema.json"].map(|file| {
+            serde_json::from_slice::<Value>(&std::fs::read(dir.join(file)).expect("written"))
+                .expect("JSON")
+        })
+    };
+    let original = export("t");
+    assert_eq!(original[0], rows);
+    for file in ["t.ndjson", "t.csv", "t.parquet"] {
+        done(dir, &["export", "t", "-o", file]);
+        done(dir, &["import", file, "-n", file]);
+        assert_eq!(export(file), original, "{file}");
     }
 }

@@ -11,6 +11,7 @@ mod loaded;
 mod noted;
 mod partitioned;
 mod story;
+mod untyped;
 mod worded;
 mod world;
 
@@ -27,8 +28,8 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 14] = [
-    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13", "v14",
+const VERSIONS: [&str; 15] = [
+    "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13", "v14", "v15",
 ];
 
 /// The stores from `first` on.
@@ -76,6 +77,10 @@ impl Golden {
         if level >= NamespaceSchema::DERIVED_TERMS_LEVEL {
             steps.extend(worded::steps());
             questions.extend(worded::questions());
+        }
+        if level >= NamespaceSchema::JSON_LEVEL {
+            steps.extend(untyped::steps());
+            questions.extend(untyped::questions());
         }
         let bucket = Folder::of(&Objects::new());
         bucket.name_it().await;

@@ -100,6 +100,7 @@ pub(super) fn batch_of(request: &Request) -> WriteBatch {
                 filter: plain(test),
                 attributes: attributes_of(patch.iter().map(|(name, value)| (name, *value))),
                 allow_partial: *partial,
+                edits: Default::default(),
             }),
     };
     WriteBatch {

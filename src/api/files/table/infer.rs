@@ -205,7 +205,8 @@ fn kind_of_attribute(
         AttributeType::Array(_)
         | AttributeType::ArrayUnknown
         | AttributeType::Vector { .. }
-        | AttributeType::Sparse => Kind::List,
+        | AttributeType::Sparse
+        | AttributeType::SparseF32 => Kind::List,
     }
 }
 

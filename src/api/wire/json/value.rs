@@ -52,9 +52,12 @@ impl AnyRaw<'_> {
         }
         let mut reader = serde_json::Deserializer::from_str(text);
         // On a syntax error, reparsing the whole body recovers the position.
-        ValueVisitor(scope)
-            .deserialize(&mut reader)
-            .map_err(E::custom)
+        ValueVisitor {
+            scope,
+            keeps_integers: false,
+        }
+        .deserialize(&mut reader)
+        .map_err(E::custom)
     }
 }
 
@@ -66,7 +69,11 @@ fn unescaped(text: &str) -> Option<&str> {
 
 /// The general parser: reads a value element by element.
 #[derive(Debug, Clone, Copy)]
-struct ValueVisitor<'a>(&'a Scope<'a>);
+struct ValueVisitor<'a> {
+    scope: &'a Scope<'a>,
+    /// Whether a list keeps its integers beside floats. Outside objects such a list is mostly a vector.
+    keeps_integers: bool,
+}
 
 impl<'de> DeserializeSeed<'de> for ValueVisitor<'_> {
     type Value = RawValue;
@@ -107,7 +114,7 @@ impl<'de> Visitor<'de> for ValueVisitor<'_> {
     }
 
     fn visit_str<E: serde::de::Error>(self, value: &str) -> std::result::Result<RawValue, E> {
-        self.0.charge(value.len() + SHARED_TEXT_BYTES)?;
+        self.scope.charge(value.len() + SHARED_TEXT_BYTES)?;
         Ok(RawValue::String(value.into()))
     }
 
@@ -115,9 +122,11 @@ impl<'de> Visitor<'de> for ValueVisitor<'_> {
         let mut numbers = Vec::new();
         let mut integers = true;
         while let Some(value) = seq.next_element_seed(self)? {
-            match exact_f64(&value) {
+            match exact_f64(&value).filter(|(_, integer)| {
+                !self.keeps_integers || numbers.is_empty() || *integer == integers
+            }) {
                 Some((number, integer)) => {
-                    self.0.push(&mut numbers, number)?;
+                    self.scope.push(&mut numbers, number)?;
                     integers &= integer;
                 }
                 None => return read_mixed_list(self, numbers, integers, value, seq),
@@ -126,7 +135,7 @@ impl<'de> Visitor<'de> for ValueVisitor<'_> {
         if numbers.is_empty() {
             return Ok(RawValue::Array(Vec::new()));
         }
-        self.0.shrink(&mut numbers);
+        self.scope.shrink(&mut numbers);
         Ok(RawValue::Numbers {
             values: numbers,
             integers,
@@ -134,7 +143,7 @@ impl<'de> Visitor<'de> for ValueVisitor<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> std::result::Result<RawValue, A::Error> {
-        let scope = self.0;
+        let scope = self.scope;
         let mut entries = Vec::new();
         // One entry over the sparse vector limit is enough to reject it later.
         while entries.len() <= limits::SPARSE_ENTRIES_MAX {
@@ -143,7 +152,10 @@ impl<'de> Visitor<'de> for ValueVisitor<'_> {
                 return Ok(RawValue::Object(entries));
             };
             scope.charge(name.len() + SHARED_TEXT_BYTES)?;
-            let value = map.next_value_seed(self)?;
+            let value = map.next_value_seed(Self {
+                keeps_integers: true,
+                ..self
+            })?;
             scope.push(&mut entries, (Name::from(name), value))?;
         }
         while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
@@ -185,7 +197,7 @@ fn read_mixed_list<'de, A: SeqAccess<'de>>(
             RawValue::Float(number)
         }
     };
-    let scope = visitor.0;
+    let scope = visitor.scope;
     let (n_numbers, old_capacity) = (numbers.len(), numbers.capacity());
     scope.charge(list_bytes::<RawValue>(n_numbers))?;
     let mut values = Vec::with_capacity(n_numbers);

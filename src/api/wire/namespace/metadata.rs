@@ -11,10 +11,8 @@ use super::full_text::FullTextConfig;
 use crate::engine::Distribution;
 use crate::engine::describe::{Description, NamespacePage};
 use crate::error::{Error, Result};
-use crate::types::multi_vector::encoded_list;
-use crate::types::{
-    AttributeSchema, AttributeType, DistanceMetric, NamespaceName, NamespaceSchema, system,
-};
+use crate::types::json::terms_name;
+use crate::types::{AttributeSchema, DistanceMetric, NamespaceName, NamespaceSchema};
 
 /// Default page size.
 const DEFAULT_PAGE_SIZE: usize = 1_000;
@@ -88,26 +86,34 @@ enum AnnConfig {
 struct MetricConfig {
     /// The name of the metric.
     distance_metric: &'static str,
+    /// Present and true if queries of a sparse vector weigh each dimension by its inverse document frequency.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    idf: bool,
 }
 
 impl From<DistanceMetric> for MetricConfig {
     fn from(metric: DistanceMetric) -> Self {
         Self {
             distance_metric: metric.name(),
+            idf: false,
         }
     }
 }
 
 impl From<&AttributeSchema> for AttributeConfig {
     fn from(attribute: &AttributeSchema) -> Self {
-        let is_sparse = attribute.kind == AttributeType::Sparse;
+        let is_sparse = attribute.kind.is_sparse();
         Self {
             ann: match attribute.multi_vector {
                 Some(shape) => Some(AnnConfig::List {
-                    distance_metric: None,
+                    distance_metric: attribute.metric.map(DistanceMetric::name),
                     late_interaction: shape.is_indexed,
                 }),
-                None => attribute.kind.is_vector().then_some(AnnConfig::Flag(true)),
+                None => attribute.kind.is_vector().then(|| {
+                    attribute.metric.map_or(AnnConfig::Flag(true), |metric| {
+                        AnnConfig::Metric(metric.into())
+                    })
+                }),
             },
             embed: None,
             filterable: Some(Some(attribute.filterable)),
@@ -115,7 +121,10 @@ impl From<&AttributeSchema> for AttributeConfig {
             fuzzy: attribute.fuzzy,
             glob: attribute.glob,
             regex: attribute.regex,
-            sparse_knn: is_sparse.then(|| DistanceMetric::DotProduct.into()),
+            sparse_knn: is_sparse.then(|| MetricConfig {
+                idf: attribute.idf,
+                ..DistanceMetric::DotProduct.into()
+            }),
             tenant: attribute.tenant,
             r#type: attribute.type_name(),
         }
@@ -128,19 +137,16 @@ fn attribute_configs(schema: &NamespaceSchema) -> BTreeMap<String, AttributeConf
         ..AttributeConfig::default()
     });
     let id = id.map(|config| ("id".to_owned(), config));
-    let attributes = schema
-        .attributes
-        .iter()
-        .filter(|(name, _)| *name != system::DELETED_AT && encoded_list(name).is_none());
-    let attributes = attributes.map(|(name, attribute)| {
-        let embed = EmbedConfig::new(schema, name);
-        (
-            name.clone(),
-            AttributeConfig {
-                embed,
-                ..attribute.into()
-            },
-        )
+    let attributes = schema.type_names().map(|(name, attribute, r#type)| {
+        let mut config = AttributeConfig {
+            embed: EmbedConfig::new(schema, name),
+            r#type,
+            ..attribute.into()
+        };
+        if schema.nesting.is_json(name) {
+            config.filterable = Some(Some(schema.get(&terms_name(name)).is_some()));
+        }
+        (name.to_owned(), config)
     });
     id.into_iter().chain(attributes).collect()
 }
@@ -161,9 +167,12 @@ pub fn schema_view(schema: &NamespaceSchema) -> SchemaReply {
 /// Renders the schema for metadata: inapplicable options are omitted, and vectors include their metric.
 fn metadata_schema(schema: &NamespaceSchema) -> SchemaReply {
     let mut configs = attribute_configs(schema);
-    for vector in configs.values_mut().filter(|config| config.ann.is_some()) {
+    for (name, vector) in configs
+        .iter_mut()
+        .filter(|(_, config)| config.ann.is_some())
+    {
         vector.filterable = None;
-        match (&mut vector.ann, schema.metric) {
+        match (&mut vector.ann, schema.metric_by_name(name)) {
             (
                 Some(AnnConfig::List {
                     distance_metric, ..

@@ -22,7 +22,7 @@ object! {
     /// A type and its options.
     #[schemars(inline)]
     struct AttributeOptions<'a> {
-        /// The type, such as `string`, `[]int`, `[128]f32`, `[][128]f32` or `{}f16`. Required unless `drop` is true.
+        /// The type, such as `string`, `[]int`, `[128]f32`, `[][128]f32`, `{}f16` or `json`. Required unless `drop` is true.
         r#type: Lazy<'a, &'a str>,
         /// Whether queries can filter and sort by the attribute.
         filterable: Optional<'a, bool>,
@@ -38,6 +38,8 @@ object! {
         fuzzy: Optional<'a, bool>,
         /// Whether its values are tenants. A vector search for one then reads only that tenant's codes.
         tenant: Optional<'a, bool>,
+        /// Whether documents may lack a vector, also if the first write declares it.
+        optional: Optional<'a, bool>,
         /// Configures the index of a sparse vector attribute.
         sparse_knn: Optional<'a, SparseOptions<'a>>,
         /// Has a model embed a string: the model's name, or `{"model": name, "attribute": vector, "dims": count}` with optional
@@ -58,8 +60,8 @@ impl AttributeOptions<'_> {
 object! {
     #[schemars(inline)]
     struct AnnOptions {
-        /// The distance metric of the namespace.
-        distance_metric: Option<Keyword<DistanceMetric>>,
+        /// The distance metric of the attribute. The first also becomes that of the namespace.
+        distance_metric: Option<AttributeMetric>,
         /// Whether a list of vectors gets an index. Defaults to false.
         late_interaction: Option<bool>,
     }
@@ -70,6 +72,21 @@ object! {
     struct SparseOptions<'a> {
         /// The metric, which must be `dot_product`.
         distance_metric: Lazy<'a, &'a str>,
+        /// Whether queries weigh each dimension by its inverse document frequency.
+        idf: Option<bool>,
+    }
+}
+
+/// The metric of a namespace, or `manhattan`.
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline, with = "String", extend("enum" = ["cosine_distance", "euclidean_squared", "dot_product", "manhattan"])))]
+struct AttributeMetric(DistanceMetric);
+
+impl FromJson<'_> for AttributeMetric {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        if value == DistanceMetric::Manhattan.name() {
+            return Ok(Self(DistanceMetric::Manhattan));
+        }
+        Keyword::from_json(path, value).map(|metric| Self(metric.0))
     }
 }
 
@@ -200,7 +217,15 @@ fn parse_options(
             format!("`filterable` does not apply to {kind}"),
         ));
     }
+    let optional = options.optional.get()? == Some(true);
+    if optional && !kind.is_vector() {
+        return Err(invalid(
+            path,
+            "`optional` applies only to dense vectors: documents may lack any other attribute",
+        ));
+    }
     Ok(AttributeSpec {
+        optional,
         filterable,
         regex: options.regex.get()?,
         glob: options.glob.get()?,
@@ -213,6 +238,7 @@ fn parse_options(
             Some(BoolOr::Value(options)) => Some(Some(options.to_change()?)),
         },
         sparse_knn: parse_sparse(path, kind, options)?,
+        idf: options.sparse_knn.get()?.and_then(|sparse| sparse.idf),
         embed: options.embed_change(path)?,
         ..plain_spec
     })
@@ -299,8 +325,8 @@ fn parse_ann(
 /// Whether `sparse_knn` is set. Errors: `InvalidRequest` for a non-sparse type, `Malformed` for a wrong shape or a metric other
 /// than dot product.
 fn parse_sparse(path: &str, kind: AttributeType, options: &AttributeOptions<'_>) -> Result<bool> {
-    if options.sparse_knn.raw().is_some_and(Value::is_object) && kind != AttributeType::Sparse {
-        let message = format!("expected type {{}}f16, found `{kind}`");
+    if options.sparse_knn.raw().is_some_and(Value::is_object) && !kind.is_sparse() {
+        let message = format!("expected type {{}}f16 or {{}}f32, found `{kind}`");
         return Err(invalid(&child_path(path, "sparse_knn"), message));
     }
     let Some(sparse) = options.sparse_knn.get()? else {
@@ -322,6 +348,9 @@ fn parse_sparse(path: &str, kind: AttributeType, options: &AttributeOptions<'_>)
 fn parse_type(path: &str, name: &str) -> Result<AttributeSpec> {
     if let Some(kind) = AttributeType::parse(name) {
         return Ok(AttributeSpec::plain(kind));
+    }
+    if name == crate::types::json::TYPE_NAME {
+        return Ok(AttributeSpec::json());
     }
     if let multi_vector @ Some(_) = MultiVector::parse(name) {
         return Ok(AttributeSpec {
@@ -348,7 +377,7 @@ fn is_unsupported_type(name: &str) -> bool {
 
 fn unknown_type(path: &str, name: &str) -> Error {
     let message = format!(
-        "unknown type `{}`: expected string, int, uint, float, uuid, datetime, bool, one of them after `[]`, bytes, {{}}f16, \
+        "unknown type `{}`: expected string, int, uint, float, uuid, datetime, bool, one of them after `[]`, bytes, json, {{}}f16, {{}}f32, \
          or a vector such as [128]f32, [128]f16 or [128]i8 of 1 to {} dimensions",
         clip(name),
         crate::types::limits::VECTOR_DIMS_MAX

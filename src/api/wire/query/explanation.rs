@@ -95,6 +95,7 @@ impl<'a> ExplanationView<'a> {
             DistanceMetric::Cosine => "Cosine",
             DistanceMetric::EuclideanSquared => "Euclidean",
             DistanceMetric::DotProduct => "DotProduct",
+            DistanceMetric::Manhattan => "Manhattan",
         });
         let score_phrase = match raw_score {
             Some(score) => format!(

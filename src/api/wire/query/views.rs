@@ -155,6 +155,12 @@ impl<'a> ObjectView<'a> {
             ));
         }
         self.attributes.split_off_first();
+        if let Value::String(text) = value
+            && nesting.is_some_and(|nesting| nesting.is_json(name))
+            && let Ok(json) = serde_json::from_str(text)
+        {
+            return Some((key, Field::Json(json)));
+        }
         let is_list = nesting.is_some_and(|nesting| nesting.get(name) == Some(Container::List));
         let objects = is_list.then(|| stored_objects(value)).flatten();
         Some((key, objects.map_or(Field::Value(value), Field::Objects)))
@@ -166,6 +172,7 @@ impl<'a> ObjectView<'a> {
             Field::Value(value) => map.serialize_entry(key, &ValueView { value, encoding }),
             Field::Object(object) => map.serialize_entry(key, &object),
             Field::Objects(objects) => map.serialize_entry(key, &objects),
+            Field::Json(json) => map.serialize_entry(key, json),
         })
     }
 }
@@ -176,6 +183,8 @@ pub enum Field<'a> {
     Object(ObjectView<'a>),
     /// A list of objects, as it was written.
     Objects(Vec<&'a RawValue>),
+    /// The value of an attribute of type `json`.
+    Json(&'a RawValue),
 }
 
 impl Serialize for ObjectView<'_> {

@@ -60,6 +60,7 @@ impl FromJson<'_> for FilterPatch {
             filter: filter?.0,
             attributes: attributes.collect::<Result<_>>()?,
             allow_partial: false,
+            edits: Default::default(),
         }))
     }
 }

@@ -48,19 +48,8 @@ fn lower_test(test: Filter, truth_value: bool) -> Filter {
         }
         // `IN ()` compares nothing and is false for every row.
         Filter::In { values, .. } if values.is_empty() => None,
-        Filter::Compare { attribute, .. }
-        | Filter::In { attribute, .. }
-        | Filter::List { attribute, .. }
-        | Filter::Pattern { attribute, .. }
-        | Filter::Tokens { attribute, .. }
-        | Filter::Terms { attribute, .. }
-        | Filter::TermRange { attribute, .. }
-        | Filter::Fuzzy { attribute, .. } => Some(attribute.clone()),
-        Filter::And(_)
-        | Filter::Or(_)
-        | Filter::Not(_)
-        | Filter::Id(_)
-        | Filter::Present { .. } => None,
+        Filter::Present { .. } => None,
+        other => other.attribute().map(str::to_owned),
     };
     let matches_missing = matches!(
         &test,

@@ -55,7 +55,9 @@ pub(super) fn omitted_columns(schema: &NamespaceSchema, float16: Float16Columns)
 fn attributes(schema: &NamespaceSchema) -> Vec<(&str, &AttributeSchema)> {
     let attributes = layout::attributes_in_order(schema).into_iter();
     attributes
-        .filter(|(name, _)| !name.starts_with('$') || *name == EXPIRES_AT)
+        .filter(|(name, _)| {
+            (!name.starts_with('$') || *name == EXPIRES_AT) && !schema.nesting.is_terms(name)
+        })
         .collect()
 }
 
@@ -96,7 +98,7 @@ fn column_type(id: u64, kind: AttributeType) -> Value {
             element: VectorElement::I8,
         } => format!("fixed[{dims}]").into(),
         AttributeType::Vector { .. } => list("float"),
-        AttributeType::Sparse => json!({
+        AttributeType::Sparse | AttributeType::SparseF32 => json!({
             "type": "map",
             "key-id": id + ELEMENT_ID_OFFSET,
             "key": "string",

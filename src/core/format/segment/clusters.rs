@@ -44,7 +44,13 @@ pub(super) fn build_vector_indexes(
 ) -> BTreeMap<AttrId, Sections> {
     let vectors = schema.vectors().into_iter();
     let indexes = vectors.filter_map(|(_, attribute)| {
-        let sections = build(chunks, attribute.id, schema.metric?, shared, executor)?;
+        let sections = build(
+            chunks,
+            attribute.id,
+            schema.index_metric(attribute.id)?,
+            shared,
+            executor,
+        )?;
         Some((attribute.id, sections))
     });
     indexes.collect()
@@ -192,6 +198,7 @@ pub(super) fn metric_code(metric: DistanceMetric) -> u32 {
         DistanceMetric::Cosine => 1,
         DistanceMetric::EuclideanSquared => 2,
         DistanceMetric::DotProduct => 3,
+        DistanceMetric::Manhattan => 4,
     }
 }
 

@@ -124,7 +124,7 @@ impl Dialect {
                 let [entries, key, value] = MAP_NAMES;
                 let entry = Fields::from(vec![
                     child(key, &DataType::Utf8, ELEMENT_ID_OFFSET),
-                    child(value, &DataType::Float16, VALUE_ID_OFFSET),
+                    child(value, &sparse::Width::of(kind).data_type(), VALUE_ID_OFFSET),
                 ]);
                 let entries = Field::new(entries, DataType::Struct(entry), false);
                 DataType::Map(Arc::new(entries), false)

@@ -128,7 +128,9 @@ impl Layout {
                     dims as usize,
                     element.bytes(),
                 )),
-                AttributeType::Sparse => sections.push((Region::Index(attr), size)),
+                AttributeType::Sparse | AttributeType::SparseF32 => {
+                    sections.push((Region::Index(attr), size))
+                }
                 _ if attribute.filterable && !segment.unindexed.contains(&attr) => {
                     sections.push((Region::Index(attr), size))
                 }
@@ -195,7 +197,7 @@ fn value_size(segment: &Segment, attribute: &AttributeSchema) -> Size {
         AttributeType::Scalar(ScalarType::Float) => Size::Fixed(n_present * 6.0),
         AttributeType::Scalar(ScalarType::Uuid) => Size::Fixed(n_present * 16.0),
         AttributeType::Scalar(ScalarType::Bool) => packed_size(2.0),
-        AttributeType::Sparse => Size::Share(SPARSE_WEIGHT),
+        AttributeType::Sparse | AttributeType::SparseF32 => Size::Share(SPARSE_WEIGHT),
         _ if attribute.filterable && attribute.full_text.is_none() => Size::Share(1.0),
         _ => Size::Share(TEXT_WEIGHT),
     }

@@ -174,6 +174,8 @@ pub(super) fn columns(
             optional: false,
             embedding: None,
             multi_vector: None,
+            idf: false,
+            metric: None,
         });
         let matches_head = field_id(field) == Some(dialect::column_id(*attr))
             && *field.data_type() == dialect.column_type(*attr, column.kind)

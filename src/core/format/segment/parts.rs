@@ -10,6 +10,7 @@ use super::vectors::VectorPages;
 use crate::error::Result;
 use crate::format::frame::corrupt;
 use crate::index::{AttributeIndex, Section, SparseIndex, TextIndex};
+use crate::rows::sparse::Width;
 use crate::types::{AttrId, AttributeType};
 
 /// The parts of the footer of the index file `key`.
@@ -101,7 +102,7 @@ pub(super) fn attributes(
     let mut indexes = BTreeMap::new();
     for (attr, column) in &head.columns {
         let name = format!("{}{}", names::ATTRIBUTE, attr.0);
-        if column.kind == AttributeType::Sparse || !head.parts.contains_key(&name) {
+        if column.kind.is_sparse() || !head.parts.contains_key(&name) {
             continue;
         }
         let find_section = |part: Section| section(key, &head.sections, &section_name(*attr, part));
@@ -122,11 +123,16 @@ pub(super) fn sparse(
     let mut indexes = BTreeMap::new();
     for (attr, column) in &head.columns {
         let name = format!("{}{}", names::ATTRIBUTE, attr.0);
-        if column.kind != AttributeType::Sparse || !head.parts.contains_key(&name) {
+        if !column.kind.is_sparse() || !head.parts.contains_key(&name) {
             continue;
         }
         let find_section = |part: Section| section(key, &head.sections, &section_name(*attr, part));
-        let index = SparseIndex::decode(rows, find_section, parts.get(&name)?);
+        let index = SparseIndex::decode(
+            rows,
+            Width::of(column.kind),
+            find_section,
+            parts.get(&name)?,
+        );
         let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
         indexes.insert(*attr, Arc::new(index));
     }

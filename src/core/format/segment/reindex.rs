@@ -141,6 +141,8 @@ fn segment_schema(
             optional: false,
             embedding: None,
             multi_vector: None,
+            metric: current.and_then(|current| current.metric),
+            idf: false,
         };
         (
             name.map_or_else(|| layout::column_name(*attr), str::to_owned),
@@ -153,5 +155,6 @@ fn segment_schema(
         attributes: attributes.collect(),
         next_attr_id: current.next_attr_id,
         nesting: current.nesting.clone(),
+        annotations: Default::default(),
     }
 }

@@ -256,7 +256,9 @@ pub(super) fn derive(
             add_vectors(&mut draft, &mut index, file, chunks, (attribute.id, shape))?;
             if let Some(codes) = codes.remove(&attribute.id) {
                 clusters.extend(add_codes(&mut draft, &mut index, attribute.id, codes));
-                if let Some((tenant, metric)) = schema.tenant().zip(schema.metric) {
+                if let Some((tenant, metric)) =
+                    schema.tenant().zip(schema.index_metric(attribute.id))
+                {
                     let (codes, directory) = tenants::build(chunks, attribute.id, tenant, metric);
                     let name = |prefix| format!("{prefix}{}", attribute.id.0);
                     draft.section(name(names::TENANT_CODES), &mut index, &codes);
@@ -288,7 +290,7 @@ pub(super) fn derive(
             continue;
         }
         let is_indexable = is_indexable(attribute.kind);
-        if attribute.kind == AttributeType::Sparse || (is_indexable && attribute.filterable) {
+        if attribute.kind.is_sparse() || (is_indexable && attribute.filterable) {
             add_attribute(&mut draft, &mut index, chunks, attribute)?;
         } else if is_indexable && attribute.id != AttrId::SEQ {
             unindexed_attrs.push(attribute.id);
@@ -366,6 +368,7 @@ fn is_indexable(kind: AttributeType) -> bool {
         AttributeType::ArrayUnknown
         | AttributeType::Bytes
         | AttributeType::Sparse
+        | AttributeType::SparseF32
         | AttributeType::Vector { .. } => false,
     }
 }
@@ -511,8 +514,9 @@ fn add_attribute(
     let attr = attribute.id;
     let start = index.len() as u64;
     let index_draft = match attribute.kind {
-        AttributeType::Sparse => {
-            let index_draft = index::build_sparse(chunks, attr, start)?;
+        kind if kind.is_sparse() => {
+            let index_draft =
+                index::build_sparse(chunks, attr, rows::sparse::Width::of(kind), start)?;
             index_draft.map(|index_draft| (index_draft.sections, index_draft.index.encode()))
         }
         kind => {

@@ -112,7 +112,12 @@ pub(super) fn verify(
         if let Some(stored_index) = footer.sparse(column.attr) {
             index::verify_sparse(stored_index, chunks, column.attr, &pages)?;
         }
-        verify_clusters(&footer, index, column.attr, schema.metric)?;
+        verify_clusters(
+            &footer,
+            index,
+            column.attr,
+            schema.index_metric(column.attr),
+        )?;
     }
     for (attr, (sums, position_sum)) in text_sums {
         let stored_index = footer.text(*attr).ok_or_else(|| mismatch("texts"))?;

@@ -1,4 +1,4 @@
-//! Sparse index builder. Uses about 10 bytes per entry and 24 per dimension on top of the output.
+//! Sparse index builder. Uses about 12 bytes per entry and 24 per dimension on top of the output.
 
 use arrow_array::RecordBatch;
 
@@ -7,6 +7,7 @@ use super::{Section, SparseIndex};
 use crate::error::{Error, Result};
 use crate::index::dictionary::DictionaryWriter;
 use crate::index::postings::ListForm;
+use crate::rows::sparse::Width;
 use crate::rows::{self, SparseColumn};
 use crate::types::{AttrId, RowMap};
 
@@ -27,6 +28,7 @@ pub struct SparseDraft {
 pub fn build_sparse(
     chunks: &[RecordBatch],
     attr: AttrId,
+    width: Width,
     start: u64,
 ) -> Result<Option<SparseDraft>> {
     let n_rows: usize = chunks.iter().map(RecordBatch::num_rows).sum();
@@ -58,16 +60,17 @@ pub fn build_sparse(
         positions.push(end);
         end += count;
     }
-    let (mut rows, mut weights) = (vec![0_u32; end], vec![0_u16; end]);
+    let (mut rows, mut weights) = (vec![0_u32; end], vec![0.0; end]);
     let mut dim_ids = dim_ids.into_iter();
     each_row(chunks, attr, |row, entries| {
         for ((_, weight), dim_id) in entries.zip(&mut dim_ids) {
             let Some(position) = positions.get_mut(dim_id as usize) else {
                 continue;
             };
-            if let Some((row_slot, bits)) = rows.get_mut(*position).zip(weights.get_mut(*position))
+            if let Some((row_slot, weight_slot)) =
+                rows.get_mut(*position).zip(weights.get_mut(*position))
             {
-                (*row_slot, *bits) = (row, half::f16::from_f32(weight).to_bits());
+                (*row_slot, *weight_slot) = (row, weight);
             }
             *position += 1;
         }
@@ -86,9 +89,9 @@ pub fn build_sparse(
         }
         writer.push_list(dim.as_bytes(), count, |out, is_inline| {
             if is_inline {
-                put_block(out, None, rows, weights)
+                put_block(out, width, None, rows, weights)
             } else {
-                put_list(out, rows, weights)
+                put_list(out, width, rows, weights)
             }
             Ok(ListForm::Varints)
         })?;
@@ -99,7 +102,12 @@ pub fn build_sparse(
     });
     Ok(Some(SparseDraft {
         sections: vec![(Section::Dictionary, entries), (Section::Lists, lists)],
-        index: SparseIndex { n_rows, dictionary },
+        index: SparseIndex {
+            n_rows,
+            dictionary,
+            width,
+            is_positive: width == Width::Single && weights.iter().all(|weight| *weight > 0.0),
+        },
     }))
 }
 

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use crate::error::Result;
 use crate::index::cursor::{Reader, corrupt};
+use crate::rows::sparse::Width;
 
 /// Entries per block; a list's last block may be shorter.
 pub(super) const BLOCK_ENTRIES: usize = 128;
@@ -12,95 +13,108 @@ pub(super) const BLOCK_ENTRIES: usize = 128;
 pub(super) const CHUNK_BLOCKS: usize = 64;
 /// Entries per chunk.
 pub(super) const CHUNK_ENTRIES: usize = BLOCK_ENTRIES * CHUNK_BLOCKS;
-/// Size of a block header: last row, minimum and maximum weight, length.
-const BLOCK_HEADER_BYTES: usize = 10;
-/// Size of a chunk header: last row, minimum and maximum weight, length.
-const CHUNK_HEADER_BYTES: usize = 12;
 /// Bytes of the rows of a block, at 32 bits each.
 const ROWS_BYTES_MAX: usize = BLOCK_ENTRIES * 4;
 const ERROR_SUBJECT: &str = "list of a dimension";
 
 /// The last row and weight bounds of a run of entries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct BlockBounds {
     pub(super) last_row: u32,
-    /// Weights as the bits of 16-bit floats.
-    pub(super) min_weight: u16,
-    pub(super) max_weight: u16,
+    pub(super) min_weight: f32,
+    pub(super) max_weight: f32,
 }
 
-/// A sort key for finite weights; -0 sorts below 0.
-fn weight_sort_key(weight: u16) -> u16 {
-    match weight >> 15 {
-        0 => weight | 0x8000,
-        _ => !weight,
-    }
+/// Size of a block header: last row, minimum and maximum weight, length.
+fn block_header_bytes(width: Width) -> usize {
+    6 + 2 * width.bytes()
 }
 
-/// Converts the bits of a finite weight to `f64`, exactly.
+/// Size of a chunk header, whose length has four bytes.
+fn chunk_header_bytes(width: Width) -> usize {
+    8 + 2 * width.bytes()
+}
+
+/// Converts the bits of a finite 16-bit weight, exactly.
 #[inline]
-pub(super) fn weight_to_f64(weight: u16) -> f64 {
+pub(super) fn widen(weight: u16) -> f32 {
     // 2^112: the difference between the exponent biases.
     const EXPONENT_SCALE: f32 = f32::from_bits(0x7780_0000);
     let bits = u32::from(weight & 0x7fff) << 13 | u32::from(weight >> 15) << 31;
-    f64::from(f32::from_bits(bits) * EXPONENT_SCALE)
+    f32::from_bits(bits) * EXPONENT_SCALE
+}
+
+fn put_weight(out: &mut Vec<u8>, width: Width, weight: f32) {
+    match width {
+        Width::Half => out.extend(half::f16::from_f32(weight).to_le_bytes()),
+        Width::Single => out.extend(weight.to_le_bytes()),
+    }
+}
+
+#[inline]
+fn read_weights(bytes: &[u8], width: Width, weights: &mut [f32]) {
+    let weights = weights.iter_mut();
+    match width {
+        Width::Half => weights
+            .zip(bytes.as_chunks().0)
+            .for_each(|(weight, bytes)| *weight = widen(u16::from_le_bytes(*bytes))),
+        Width::Single => weights
+            .zip(bytes.as_chunks().0)
+            .for_each(|(weight, bytes)| *weight = f32::from_le_bytes(*bytes)),
+    }
 }
 
 impl BlockBounds {
     /// Computes the bounds; `None` if there are no entries.
-    pub(super) fn from_entries(rows: &[u32], weights: &[u16]) -> Option<Self> {
+    pub(super) fn from_entries(rows: &[u32], weights: &[f32]) -> Option<Self> {
         Some(Self {
             last_row: *rows.last()?,
-            min_weight: *weights
-                .iter()
-                .min_by_key(|weight| weight_sort_key(**weight))?,
-            max_weight: *weights
-                .iter()
-                .max_by_key(|weight| weight_sort_key(**weight))?,
+            min_weight: weights.iter().copied().min_by(f32::total_cmp)?,
+            max_weight: weights.iter().copied().max_by(f32::total_cmp)?,
         })
     }
 
     /// Merges in the bounds of later entries.
     fn merge(self, later: Self) -> Self {
-        let min_weight = [self.min_weight, later.min_weight];
-        let max_weight = [self.max_weight, later.max_weight];
         Self {
             last_row: later.last_row,
-            min_weight: *min_weight
-                .iter()
-                .min_by_key(|weight| weight_sort_key(**weight))
-                .unwrap_or(&self.min_weight),
-            max_weight: *max_weight
-                .iter()
-                .max_by_key(|weight| weight_sort_key(**weight))
-                .unwrap_or(&self.max_weight),
+            min_weight: std::cmp::min_by(self.min_weight, later.min_weight, f32::total_cmp),
+            max_weight: std::cmp::max_by(self.max_weight, later.max_weight, f32::total_cmp),
         }
     }
 
-    /// An upper bound, at least 0, on an entry's contribution for a query weight. Products are exact: 11 + 24 bits fit in 53.
+    /// An upper bound, at least 0, on an entry's contribution for a query weight. Products are exact: 24 + 24 bits fit in 53.
     #[inline]
     pub(super) fn max_score(&self, weight: f64) -> f64 {
         let product = if weight > 0.0 {
-            weight * weight_to_f64(self.max_weight)
+            weight * f64::from(self.max_weight)
         } else {
-            weight * weight_to_f64(self.min_weight)
+            weight * f64::from(self.min_weight)
         };
         product.max(0.0)
     }
 
-    fn put(&self, out: &mut Vec<u8>) {
+    fn put(&self, out: &mut Vec<u8>, width: Width) {
         out.extend(self.last_row.to_le_bytes());
-        out.extend(self.min_weight.to_le_bytes());
-        out.extend(self.max_weight.to_le_bytes());
+        put_weight(out, width, self.min_weight);
+        put_weight(out, width, self.max_weight);
     }
 
     /// Errors: `Corrupted` unless the last row is above `previous_row` and below `n_rows` and the weight bounds are ordered.
-    fn read(reader: &mut Reader<'_>, previous_row: Option<u32>, n_rows: u32) -> Result<Self> {
-        let (last_row, weights) = (reader.u32()?, reader.u32()?);
+    fn read(
+        reader: &mut Reader<'_>,
+        width: Width,
+        previous_row: Option<u32>,
+        n_rows: u32,
+    ) -> Result<Self> {
+        let last_row = reader.u32()?;
+        let mut weights = [0.0; 2];
+        read_weights(reader.bytes(2 * width.bytes())?, width, &mut weights);
+        let [min_weight, max_weight] = weights;
         let bounds = Self {
             last_row,
-            min_weight: weights as u16,
-            max_weight: (weights >> 16) as u16,
+            min_weight,
+            max_weight,
         };
         if last_row >= n_rows || previous_row.is_some_and(|previous_row| last_row <= previous_row) {
             return Err(corrupt(
@@ -109,7 +123,7 @@ impl BlockBounds {
                 last_row,
             ));
         }
-        if weight_sort_key(bounds.min_weight) > weight_sort_key(bounds.max_weight) {
+        if min_weight.total_cmp(&max_weight).is_gt() {
             return Err(corrupt(
                 "ends of weights",
                 bounds.min_weight,
@@ -121,7 +135,7 @@ impl BlockBounds {
 }
 
 /// A chunk of a list.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Chunk {
     /// File offset.
     start: u64,
@@ -129,21 +143,23 @@ pub(super) struct Chunk {
 }
 
 /// The directory of a list.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct List {
     /// The entry count.
     pub(super) count: usize,
+    width: Width,
     range: Range<u64>,
     /// Empty until it is read.
     chunks: Vec<Chunk>,
 }
 
 /// A block of a list.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Block {
     /// The last row of the previous block.
     pub(super) previous_row: Option<u32>,
     pub(super) bounds: BlockBounds,
+    width: Width,
     /// Byte range within the chunk.
     pub(super) bytes: Range<usize>,
     /// The entry count.
@@ -151,6 +167,17 @@ pub(super) struct Block {
 }
 
 impl Block {
+    /// The only block of a list that is in memory.
+    pub(super) fn inline(bounds: BlockBounds, count: usize) -> Self {
+        Self {
+            previous_row: None,
+            bounds,
+            width: Width::Single,
+            bytes: 0..0,
+            count,
+        }
+    }
+
     /// The lowest row the block can contain.
     pub(super) fn first_row(&self) -> u32 {
         self.previous_row.map_or(0, |previous_row| previous_row + 1)
@@ -158,9 +185,10 @@ impl Block {
 }
 
 impl List {
-    pub(super) fn new(count: usize, range: Range<u64>) -> Self {
+    pub(super) fn new(count: usize, width: Width, range: Range<u64>) -> Self {
         Self {
             count,
+            width,
             range,
             chunks: Vec::new(),
         }
@@ -178,8 +206,8 @@ impl List {
     /// The file range that [`List::open`] reads. Errors: `Corrupted` if the list is too short.
     pub(super) fn directory(&self) -> Result<Range<u64>> {
         let length = match self.n_chunks() {
-            1 => self.count.div_ceil(BLOCK_ENTRIES) * BLOCK_HEADER_BYTES,
-            n_chunks => n_chunks * CHUNK_HEADER_BYTES,
+            1 => self.count.div_ceil(BLOCK_ENTRIES) * block_header_bytes(self.width),
+            n_chunks => n_chunks * chunk_header_bytes(self.width),
         };
         let end = self.range.start.saturating_add(length as u64);
         if end <= self.range.end {
@@ -203,6 +231,7 @@ impl List {
             for _ in 0..self.count.div_ceil(BLOCK_ENTRIES) {
                 let bounds = BlockBounds::read(
                     &mut reader,
+                    self.width,
                     merged_bounds.map(|merged_bounds| merged_bounds.last_row),
                     n_rows,
                 )?;
@@ -216,7 +245,7 @@ impl List {
             start = start.saturating_add(bytes.len() as u64);
             for _ in 0..self.n_chunks() {
                 let previous_row = chunks.last().map(|chunk| chunk.bounds.last_row);
-                let bounds = BlockBounds::read(&mut reader, previous_row, n_rows)?;
+                let bounds = BlockBounds::read(&mut reader, self.width, previous_row, n_rows)?;
                 chunks.push(Chunk { start, bounds });
                 start = start.saturating_add(u64::from(reader.u32()?));
             }
@@ -266,14 +295,17 @@ impl List {
         n_unread = n_unread.min(CHUNK_ENTRIES);
         let n_blocks = n_unread.div_ceil(BLOCK_ENTRIES);
         let mut reader = Reader::new(ERROR_SUBJECT, bytes);
-        let mut block_headers =
-            Reader::new(ERROR_SUBJECT, reader.bytes(n_blocks * BLOCK_HEADER_BYTES)?);
+        let mut block_headers = Reader::new(
+            ERROR_SUBJECT,
+            reader.bytes(n_blocks * block_header_bytes(self.width))?,
+        );
         let mut blocks = Vec::with_capacity(n_blocks);
-        let mut start = n_blocks * BLOCK_HEADER_BYTES;
+        let mut start = n_blocks * block_header_bytes(self.width);
         for _ in 0..n_blocks {
             // The chunk's last row is already known to be within the segment.
             let bounds = BlockBounds::read(
                 &mut block_headers,
+                self.width,
                 previous_row,
                 chunk.bounds.last_row.saturating_add(1),
             )?;
@@ -282,6 +314,7 @@ impl List {
             blocks.push(Block {
                 previous_row,
                 bounds,
+                width: self.width,
                 bytes: start..end,
                 count: n_unread.min(BLOCK_ENTRIES),
             });
@@ -299,9 +332,10 @@ impl List {
 /// Appends a block. `rows` must be sorted and greater than `previous_row`.
 pub(super) fn put_block(
     out: &mut Vec<u8>,
+    weight_width: Width,
     previous_row: Option<u32>,
     rows: &[u32],
-    weights: &[u16],
+    weights: &[f32],
 ) {
     let mut next_row = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
     let gaps: Vec<u64> = rows
@@ -329,12 +363,12 @@ pub(super) fn put_block(
         out.push(word as u8);
     }
     for weight in weights {
-        out.extend(weight.to_le_bytes());
+        put_weight(out, weight_width, *weight);
     }
 }
 
 /// Appends a list and its directory. `rows` must be sorted.
-pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
+pub(super) fn put_list(out: &mut Vec<u8>, width: Width, rows: &[u32], weights: &[f32]) {
     let slices = rows
         .chunks(CHUNK_ENTRIES)
         .zip(weights.chunks(CHUNK_ENTRIES));
@@ -349,16 +383,16 @@ pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
             .zip(weights.chunks(BLOCK_ENTRIES));
         for (rows, weights) in slices {
             let start = blocks.len();
-            put_block(&mut blocks, previous_row, rows, weights);
+            put_block(&mut blocks, width, previous_row, rows, weights);
             if let Some(bounds) = BlockBounds::from_entries(rows, weights) {
-                bounds.put(&mut block_headers);
+                bounds.put(&mut block_headers, width);
             }
-            // At most 1 + 128 x (4 + 2).
+            // At most 1 + 128 x (4 + 4).
             block_headers.extend(((blocks.len() - start) as u16).to_le_bytes());
             previous_row = rows.last().copied();
         }
         if let Some(bounds) = bounds {
-            bounds.put(&mut chunk_headers);
+            bounds.put(&mut chunk_headers, width);
         }
         chunk_headers.extend(((block_headers.len() + blocks.len()) as u32).to_le_bytes());
         body.append(&mut block_headers);
@@ -374,7 +408,7 @@ pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
 #[derive(Debug, Clone)]
 pub(super) struct Entries {
     rows: [u32; BLOCK_ENTRIES],
-    weights: [u16; BLOCK_ENTRIES],
+    weights: [f32; BLOCK_ENTRIES],
     count: usize,
 }
 
@@ -382,7 +416,7 @@ impl Default for Entries {
     fn default() -> Self {
         Self {
             rows: [0; BLOCK_ENTRIES],
-            weights: [0; BLOCK_ENTRIES],
+            weights: [0.0; BLOCK_ENTRIES],
             count: 0,
         }
     }
@@ -393,13 +427,13 @@ impl Entries {
         self.rows.get(..self.count).unwrap_or_default()
     }
 
-    pub(super) fn weights(&self) -> &[u16] {
+    pub(super) fn weights(&self) -> &[f32] {
         self.weights.get(..self.count).unwrap_or_default()
     }
 
     /// The entries within `rows`.
     #[inline]
-    pub(super) fn in_range(&self, rows: &Range<u32>) -> impl Iterator<Item = (u32, u16)> {
+    pub(super) fn in_range(&self, rows: &Range<u32>) -> impl Iterator<Item = (u32, f32)> {
         let block_rows = self.rows();
         let first_entry = match block_rows.first() {
             Some(first) if *first >= rows.start => 0,
@@ -421,7 +455,7 @@ impl Entries {
     pub(super) fn read(
         &mut self,
         bytes: &[u8],
-        count: usize,
+        (count, weight_width): (usize, Width),
         (previous_row, n_rows): (Option<u32>, u32),
     ) -> Result<()> {
         self.count = 0;
@@ -432,7 +466,7 @@ impl Entries {
         }
         let n_bits = count * width;
         let packed_gaps = reader.bytes(n_bits.div_ceil(8))?;
-        let weights = reader.bytes(2 * count)?;
+        let weights = reader.bytes(weight_width.bytes() * count)?;
         reader.end()?;
         // Pad so that every row can be extracted with an 8-byte load.
         let mut padded_gaps = [0; ROWS_BYTES_MAX + 8];
@@ -462,10 +496,7 @@ impl Entries {
                 next_row.saturating_sub(1),
             ));
         }
-        let weights = weights.as_chunks::<2>().0;
-        for (target, source) in self.weights.iter_mut().zip(weights) {
-            *target = u16::from_le_bytes(*source);
-        }
+        read_weights(weights, weight_width, &mut self.weights);
         self.count = count;
         Ok(())
     }
@@ -475,7 +506,7 @@ impl Entries {
         let bytes = chunk.get(block.bytes.clone());
         let bytes = bytes.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", chunk.len()))?;
         let row_limits = (block.previous_row, block.bounds.last_row.saturating_add(1));
-        self.read(bytes, block.count, row_limits)?;
+        self.read(bytes, (block.count, block.width), row_limits)?;
         if self.rows().last() == Some(&block.bounds.last_row) {
             Ok(())
         } else {

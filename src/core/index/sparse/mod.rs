@@ -6,6 +6,7 @@
 //! Must not know: IO, the rest of a rank expression. Read `list.rs` first, then `top.rs`. Format: `docs/format/sparse.md`.
 
 mod build;
+mod counts;
 mod list;
 mod open;
 #[cfg(test)]
@@ -16,6 +17,7 @@ mod verify;
 use std::ops::Range;
 
 pub use build::{SparseDraft, build_sparse};
+pub use counts::SparseCounts;
 pub use top::SparseTop;
 pub use verify::verify_sparse;
 
@@ -23,18 +25,26 @@ use super::attribute::Section;
 use super::cursor::Reader;
 use super::dictionary::Dictionary;
 use crate::error::Result;
+use crate::rows::sparse::Width;
 
 /// The directory of an attribute's sparse index in one segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SparseIndex {
     n_rows: u32,
     dictionary: Dictionary,
+    width: Width,
+    is_positive: bool,
 }
 
 impl SparseIndex {
     /// The segment's row count.
     pub fn n_rows(&self) -> usize {
         self.n_rows as usize
+    }
+
+    /// Whether all weights are known to be above 0. Only an index of `f32` records that.
+    pub fn is_positive(&self) -> bool {
+        self.is_positive
     }
 
     /// The number of distinct dimensions.
@@ -46,12 +56,14 @@ impl SparseIndex {
     pub fn encode(&self) -> Vec<u8> {
         let mut encoded = Vec::new();
         self.dictionary.encode(&mut encoded);
+        encoded.extend((self.width == Width::Single).then_some(u8::from(self.is_positive)));
         encoded
     }
 
     /// Decodes the directory for a segment of `n_rows` rows. `locate_section` locates the sections. Errors: `Corrupted`.
     pub fn decode(
         n_rows: u32,
+        width: Width,
         locate_section: impl Fn(Section) -> Result<Range<u64>>,
         bytes: &[u8],
     ) -> Result<Self> {
@@ -61,8 +73,14 @@ impl SparseIndex {
             locate_section(Section::Lists)?,
         );
         let dictionary = Dictionary::decode(&mut reader, entries, lists)?;
+        let is_positive = width == Width::Single && reader.u8()? == 1;
         reader.end()?;
-        Ok(Self { n_rows, dictionary })
+        Ok(Self {
+            n_rows,
+            dictionary,
+            width,
+            is_positive,
+        })
     }
 
     /// Approximate memory usage in bytes.

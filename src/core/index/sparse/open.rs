@@ -3,10 +3,12 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::list::{Block, BlockBounds, Entries, List, weight_to_f64};
+use super::list::{Block, BlockBounds, Entries, List};
 use crate::error::Result;
+use crate::filter::RowMask;
 use crate::index::cursor::corrupt;
 use crate::index::pages::Pages;
+use crate::rows::sparse::Width;
 
 /// Rows scored together; their accumulators fit the L1 cache.
 pub(super) const WINDOW_ROWS: u32 = 2_048;
@@ -90,11 +92,11 @@ impl Term {
     pub(super) fn from_inline_list(
         weight: f64,
         bytes: &[u8],
-        count: usize,
+        shape: (usize, Width),
         n_rows: u32,
     ) -> Result<Self> {
         let mut entries: Box<Entries> = Box::default();
-        entries.read(bytes, count, (None, n_rows))?;
+        entries.read(bytes, shape, (None, n_rows))?;
         let bounds = BlockBounds::from_entries(entries.rows(), entries.weights());
         let bounds = bounds.ok_or_else(|| corrupt("rows of a dimension", "some", "none"))?;
         Ok(Self {
@@ -119,6 +121,38 @@ impl Term {
         }
     }
 
+    /// Counts the entries, of all rows or of `rows`, for which the whole list must be loaded. Errors: `Corrupted`; from `Pages`.
+    pub(super) fn count(
+        &mut self,
+        rows: Option<&RowMask>,
+        n_rows: u32,
+        pages: &Pages,
+    ) -> Result<usize> {
+        let count_block = |entries: &Entries| {
+            entries
+                .rows()
+                .iter()
+                .filter(|row| rows.is_none_or(|rows| rows.contains(**row as usize)))
+                .count()
+        };
+        let EntrySource::Stored(list) = &mut self.source else {
+            return Ok(count_block(&self.entries));
+        };
+        if rows.is_none() {
+            return Ok(list.count);
+        }
+        list.open(&pages.get(list.directory()?)?, n_rows)?;
+        let mut count = 0;
+        for position in 0..list.chunks().len() {
+            let chunk = pages.get(list.chunk_range(position))?;
+            for block in list.blocks(position, &chunk)? {
+                self.entries.read_block(&block, &chunk)?;
+                count += count_block(&self.entries);
+            }
+        }
+        Ok(count)
+    }
+
     /// An upper bound on the term's contribution within `rows`, from its directory.
     pub(super) fn max_score(&self, rows: &Range<u32>) -> f64 {
         match &self.source {
@@ -138,7 +172,7 @@ impl Term {
 
     fn max_entry_score(&self, rows: &Range<u32>) -> f64 {
         let products = self.entries.in_range(rows);
-        let products = products.map(|(_, weight)| self.weight * weight_to_f64(weight));
+        let products = products.map(|(_, weight)| self.weight * f64::from(weight));
         products.fold(0.0, f64::max)
     }
 
@@ -153,12 +187,7 @@ impl Term {
             EntrySource::Inline(bounds) => blocks.push(LoadedBlock {
                 block_index: 0,
                 chunk: 0,
-                block: Block {
-                    previous_row: None,
-                    bounds: *bounds,
-                    bytes: 0..0,
-                    count: self.entries.rows().len(),
-                },
+                block: Block::inline(*bounds, self.entries.rows().len()),
             }),
             EntrySource::Stored(list) => {
                 for position in chunks.iter().cloned().flatten() {
@@ -251,7 +280,7 @@ impl Cursor<'_> {
     pub(super) fn each_entry(
         &mut self,
         window: &Window,
-        mut visit: impl FnMut(u32, u16),
+        mut visit: impl FnMut(u32, f32),
     ) -> Result<()> {
         let mut block_position = self.next_block;
         while let Some(loaded) = self.blocks.get(block_position) {

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use half::f16;
 
 use super::list::{
-    BLOCK_ENTRIES, BlockBounds, CHUNK_ENTRIES, Entries, List, put_block, put_list, weight_to_f64,
+    BLOCK_ENTRIES, BlockBounds, CHUNK_ENTRIES, Entries, List, put_block, put_list, widen,
 };
 use super::*;
 use crate::filter::RowMask;
 use crate::index::pages::{Pages, Work};
 use crate::index::tests::TestRng;
-use crate::rows::sparse::Entry;
+use crate::rows::sparse::{Entry, Width};
 use crate::rows::{self, RowsBuilder, SparseColumn};
 use crate::types::{AttrId, AttributeType, DocId, IdKind, NamespaceSchema, Value};
 
@@ -146,7 +146,9 @@ impl Sample {
             .map(|(at, values)| batch(values, at as u64 * 700))
             .collect();
         let mut file = vec![0xaa; BEFORE];
-        let draft = build_sparse(&chunks, ATTR, BEFORE as u64).unwrap().unwrap();
+        let draft = build_sparse(&chunks, ATTR, Width::Half, BEFORE as u64)
+            .unwrap()
+            .unwrap();
         let mut sections = Vec::new();
         for (section, bytes) in &draft.sections {
             let start = file.len();
@@ -169,7 +171,7 @@ impl Sample {
             let (_, range) = found.expect("a section that is there");
             Ok(range.start as u64..range.end as u64)
         };
-        SparseIndex::decode(self.whole.num_rows() as u32, place, bytes)
+        SparseIndex::decode(self.whole.num_rows() as u32, Width::Half, place, bytes)
     }
 
     /// The brute-force top `k`: scores all rows, then sorts.
@@ -306,7 +308,7 @@ fn duplicate_dimension_or_non_finite_weight_builds_no_index() {
         let attributes = [(ATTR, value.clone())];
         builder.push_row(DocId::Uint(0), &attributes).unwrap();
         let rows = builder.finish().unwrap().1;
-        let made = build_sparse(&[rows], ATTR, 0).unwrap();
+        let made = build_sparse(&[rows], ATTR, Width::Half, 0).unwrap();
         assert_eq!(made.is_some(), makes, "{value:?}");
     }
 }
@@ -325,7 +327,11 @@ fn posting_list_of_any_length_round_trips() {
         CHUNK_ENTRIES + 1,
         3 * CHUNK_ENTRIES,
     ] {
-        for step in [1, 2, 1_000, u64::from(u32::MAX - 1) / count as u64] {
+        let steps = [1, 2, 1_000, u64::from(u32::MAX - 1) / count as u64];
+        for (step, width) in steps
+            .into_iter()
+            .flat_map(|step| [(step, Width::Half), (step, Width::Single)])
+        {
             let mut next = 0;
             let rows: Vec<u32> = (0..count)
                 .map(|_| {
@@ -334,15 +340,21 @@ fn posting_list_of_any_length_round_trips() {
                     row as u32
                 })
                 .collect();
-            let weights: Vec<u16> = rows
+            let weights: Vec<f32> = rows
                 .iter()
-                .map(|_| f16::from_f32(seeded.weight()).to_bits())
+                .map(|_| {
+                    if width == Width::Half {
+                        f16::from_f32(seeded.weight()).to_f32()
+                    } else {
+                        seeded.weight()
+                    }
+                })
                 .collect();
             let n_rows = rows[count - 1] + 1;
             let mut bytes = Vec::new();
-            put_list(&mut bytes, &rows, &weights);
-            let read = |n_rows: u32| -> Result<(Vec<u32>, Vec<u16>)> {
-                let mut list = List::new(count, 0..bytes.len() as u64);
+            put_list(&mut bytes, width, &rows, &weights);
+            let read = |n_rows: u32| -> Result<(Vec<u32>, Vec<f32>)> {
+                let mut list = List::new(count, width, 0..bytes.len() as u64);
                 let directory = list.directory()?;
                 list.open(&bytes[..directory.end as usize], n_rows)?;
                 assert_eq!(list.chunks().len(), count.div_ceil(CHUNK_ENTRIES));
@@ -370,8 +382,8 @@ fn row_range_selects_every_posting_chunk_that_may_overlap_it() {
     let count = 3 * CHUNK_ENTRIES;
     let rows: Vec<u32> = (0..count as u32).map(|at| at * 2).collect();
     let mut bytes = Vec::new();
-    put_list(&mut bytes, &rows, &vec![0; count]);
-    let mut list = List::new(count, 0..bytes.len() as u64);
+    put_list(&mut bytes, Width::Half, &rows, &vec![0.0; count]);
+    let mut list = List::new(count, Width::Half, 0..bytes.len() as u64);
     let directory = list.directory().unwrap();
     list.open(&bytes[..directory.end as usize], count as u32 * 2)
         .unwrap();
@@ -395,21 +407,17 @@ fn f16_weights_widen_exactly_and_block_bounds_cap_the_score() {
         let weight = f16::from_bits(bits);
         if weight.is_finite() {
             assert_eq!(
-                weight_to_f64(bits).to_bits(),
+                f64::from(widen(bits)).to_bits(),
                 weight.to_f64().to_bits(),
                 "{bits}"
             );
         }
     }
-    let bits = |weight| f16::from_f32(weight).to_bits();
-    let weights = [0.0, -0.0, 3.0, -2.0, 2.5, -1.0].map(bits);
+    let weights = [0.0, -0.0, 3.0, -2.0, 2.5, -1.0];
     let bounds = BlockBounds::from_entries(&[0, 1, 2, 3, 4, 5], &weights).unwrap();
-    assert_eq!(
-        (bounds.min_weight, bounds.max_weight),
-        (bits(-2.0), bits(3.0))
-    );
+    assert_eq!((bounds.min_weight, bounds.max_weight), (-2.0, 3.0));
     assert_eq!((bounds.max_score(2.0), bounds.max_score(-2.0)), (6.0, 4.0));
-    let positive = BlockBounds::from_entries(&[0], &[bits(3.0)]).unwrap();
+    let positive = BlockBounds::from_entries(&[0], &[3.0]).unwrap();
     assert_eq!(
         (positive.max_score(2.0), positive.max_score(-2.0)),
         (6.0, 0.0)
@@ -489,23 +497,40 @@ fn corrupt_posting_lists_fail_verification_and_never_panic() {
 #[test]
 fn posting_block_with_a_wrong_width_count_or_padding_bit_is_refused() {
     let mut bytes = Vec::new();
-    put_block(&mut bytes, Some(9), &[10, 14, 20], &[1, 2, 3]);
+    put_block(
+        &mut bytes,
+        Width::Half,
+        Some(9),
+        &[10, 14, 20],
+        &[1.0, 2.0, 3.0],
+    );
     let mut entries = Entries::default();
     let legal = (Some(9), 21);
-    entries.read(&bytes, 3, legal).unwrap();
+    entries.read(&bytes, (3, Width::Half), legal).unwrap();
     assert_eq!(
         (entries.rows(), entries.weights()),
-        (&[10, 14, 20][..], &[1, 2, 3][..])
+        (&[10, 14, 20][..], &[1.0, 2.0, 3.0][..])
     );
     for (at, byte) in [(0, 33), (0, 2), (2, 0x80)] {
         let mut damaged = bytes.clone();
         damaged[at] = byte;
-        assert!(entries.read(&damaged, 3, legal).is_err(), "{at}");
+        assert!(
+            entries.read(&damaged, (3, Width::Half), legal).is_err(),
+            "{at}"
+        );
     }
-    assert!(entries.read(&bytes, 2, legal).is_err());
-    assert!(entries.read(&bytes, 3, (Some(9), 20)).is_err());
-    assert!(entries.read(&bytes, 3, (Some(u32::MAX), u32::MAX)).is_err());
-    assert!(entries.read(&[], 3, legal).is_err());
+    assert!(entries.read(&bytes, (2, Width::Half), legal).is_err());
+    assert!(
+        entries
+            .read(&bytes, (3, Width::Half), (Some(9), 20))
+            .is_err()
+    );
+    assert!(
+        entries
+            .read(&bytes, (3, Width::Half), (Some(u32::MAX), u32::MAX))
+            .is_err()
+    );
+    assert!(entries.read(&[], (3, Width::Half), legal).is_err());
 }
 
 #[test]

@@ -13,13 +13,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::SparseIndex;
-use super::list::{List, weight_to_f64};
+use super::list::List;
 use super::open::{Cursor, Term, WINDOW_ROWS, WINDOW_WORDS, Window};
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::best::{BestRows, ScoredRow};
 use crate::index::cursor::corrupt;
-use crate::index::dictionary::{self, Dictionary, KeyRange};
+use crate::index::dictionary::{self, KeyRange};
 use crate::index::pages::WINDOW_BYTES;
 use crate::index::pages::{Pages, Work};
 use crate::index::postings::ListForm;
@@ -99,12 +99,7 @@ impl SparseTop {
         }
         let mut terms = Vec::with_capacity(query_dims.len());
         for (dim, weight, block) in query_dims {
-            terms.extend(find_term(
-                dictionary,
-                (dim, weight, block),
-                self.index.n_rows,
-                pages,
-            )?);
+            terms.extend(find_term(&self.index, (dim, weight, block), pages)?);
         }
         self.terms = terms;
         Ok(true)
@@ -271,7 +266,7 @@ impl SparseTop {
             let query_weight = cursor.weight();
             cursor.each_entry(&window, |row, weight| {
                 if let Some(sum) = sums.get_mut((row - start) as usize) {
-                    *sum += weight_to_f64(weight) * query_weight;
+                    *sum += f64::from(weight) * query_weight;
                 }
             })?;
         }
@@ -292,12 +287,18 @@ impl SparseTop {
 }
 
 /// Finds a dimension; `None` if no row has it. Errors: `Corrupted`; from `Pages`.
-fn find_term(
-    dictionary: &Dictionary,
+pub(super) fn find_term(
+    index: &SparseIndex,
     (dim, weight, block): (&[u8], f64, usize),
-    n_rows: u32,
     pages: &Pages,
 ) -> Result<Option<Term>> {
+    let SparseIndex {
+        dictionary,
+        n_rows,
+        width,
+        ..
+    } = index;
+    let n_rows = *n_rows;
     let keys = KeyRange {
         start_key: dim.to_vec(),
         end_key: None,
@@ -313,10 +314,10 @@ fn find_term(
         let count = entry.count as usize;
         found_term = Some(match entry.list {
             dictionary::List::Inline(bytes) => {
-                Term::from_inline_list(weight, bytes, count, n_rows)?
+                Term::from_inline_list(weight, bytes, (count, *width), n_rows)?
             }
             dictionary::List::Stored(ListForm::Varints, range) => {
-                Term::from_stored_list(weight, List::new(count, range))
+                Term::from_stored_list(weight, List::new(count, *width, range))
             }
             dictionary::List::Stored(ListForm::Roaring, _) => {
                 return Err(corrupt("form of a list", "0", "1"));

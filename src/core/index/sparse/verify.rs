@@ -1,7 +1,6 @@
 //! Verifies a sparse index by reading it back and comparing it with its source rows.
 
 use arrow_array::RecordBatch;
-use half::f16;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::SparseIndex;
@@ -32,7 +31,7 @@ pub fn verify_sparse(
     each_row(chunks, attr, |row, entries| {
         let expected_sum = entries.fold(0_u64, |sum, (dim, weight)| {
             let hash = xxh3_64(dim.as_bytes());
-            sum.wrapping_add(entry_hash(hash, f16::from_f32(weight).to_bits()))
+            sum.wrapping_add(entry_hash(hash, weight))
         });
         are_sums_equal &= sums.get(row as usize) == Some(&expected_sum);
     });
@@ -44,8 +43,8 @@ pub fn verify_sparse(
 }
 
 /// Mixes a dimension's hash with a weight.
-fn entry_hash(hash: u64, weight: u16) -> u64 {
-    let mut entry_hash = hash ^ u64::from(weight).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+fn entry_hash(hash: u64, weight: f32) -> u64 {
+    let mut entry_hash = hash ^ u64::from(weight.to_bits()).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     entry_hash = (entry_hash ^ (entry_hash >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
     entry_hash ^ (entry_hash >> 32)
 }
@@ -79,14 +78,14 @@ fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
             let count = entry.count as usize;
             let range = match entry.list {
                 dictionary::List::Inline(bytes) => {
-                    entries.read(bytes, count, (None, n_rows))?;
+                    entries.read(bytes, (count, index.width), (None, n_rows))?;
                     add_entries(&entries);
                     return Ok(true);
                 }
                 dictionary::List::Stored(ListForm::Varints, range) => range,
                 dictionary::List::Stored(..) => return Err(mismatch("form of a list")),
             };
-            let mut list = List::new(count, range);
+            let mut list = List::new(count, index.width, range);
             list.open(&pages.get(list.directory()?)?, n_rows)?;
             for (chunk_index, chunk) in list.chunks().iter().enumerate() {
                 let bytes = pages.get(list.chunk_range(chunk_index))?;

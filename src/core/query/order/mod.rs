@@ -100,8 +100,9 @@ impl BoundOrder {
 
     /// Decodes the score from a row's key; `None` if the order is not by score.
     pub fn score_of(&self, key: &SortKey) -> Option<f64> {
-        match self.by {
+        match &self.by {
             OrderBy::Keys(_) => None,
+            OrderBy::Score(score) if score.is_json_order() => None,
             OrderBy::Score(_) => key.number(usize::from(self.tiers.is_some())),
         }
     }
@@ -166,6 +167,11 @@ impl BoundOrder {
             OrderBy::Score(score) if self.per.is_none() => score.sparse(),
             _ => None,
         }
+    }
+
+    /// Whether rows with a score of 0 or less are ranked too, which posting lists do not find.
+    pub fn has_signed_products(&self) -> bool {
+        matches!(&self.by, OrderBy::Score(score) if score.has_signed_products())
     }
 
     /// Returns `Some(descending)` if the order is by id alone.

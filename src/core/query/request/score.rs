@@ -46,7 +46,7 @@ pub enum ScoreExpr {
     Relevance,
     /// The value of a numeric attribute, or a datetime in milliseconds.
     Attribute(String),
-    /// The distance of an attribute from a value of its type; in milliseconds for datetimes.
+    /// The distance of an attribute from a value of its type; in milliseconds for datetimes, and in metres for points in JSON.
     Dist {
         /// The attribute.
         attribute: String,
@@ -99,7 +99,8 @@ pub struct Curve {
 
 impl ScoreExpr {
     /// The direct subclauses.
-    pub(super) fn children(&self) -> &[ScoreExpr] {
+    #[doc(hidden)]
+    pub fn children(&self) -> &[ScoreExpr] {
         match self {
             Self::Filter(_)
             | Self::Relevance
@@ -113,6 +114,19 @@ impl ScoreExpr {
             | Self::When { clause, .. }
             | Self::Saturate { clause, .. }
             | Self::Decay { clause, .. } => std::slice::from_ref(clause),
+        }
+    }
+
+    /// Like [`children`](Self::children), to change them.
+    #[doc(hidden)]
+    pub fn children_mut(&mut self) -> &mut [ScoreExpr] {
+        match self {
+            Self::Sum(clauses) | Self::Max { clauses, .. } => clauses,
+            Self::Product { clause, .. }
+            | Self::When { clause, .. }
+            | Self::Saturate { clause, .. }
+            | Self::Decay { clause, .. } => std::slice::from_mut(clause),
+            _ => &mut [],
         }
     }
 

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use super::json::{Measure, PathScore};
 use super::{BoundScore, Node, Origin, TextClause};
 use crate::error::{Error, Result};
 use crate::filter;
 use crate::query::attribute::not_found;
-use crate::query::request::{Curve, ScoreExpr};
+use crate::query::request::{Curve, OrderKey, ScoreExpr};
 use crate::rows::raw;
 use crate::types::document::RawValue;
+use crate::types::geo::GeoPoint;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value};
 
 /// The properties of an expression's values that validation needs.
@@ -32,7 +34,46 @@ impl BoundScore {
     ) -> Result<Self> {
         let (root, properties) = bind(expr, schema, texts)?;
         check_not_negative(properties, "rank_by")?;
-        Ok(Self { root })
+        let is_signed = |attr| {
+            schema
+                .by_id(attr)
+                .is_some_and(|attribute| attribute.kind == AttributeType::SparseF32)
+        };
+        let has_signed_products = matches!(root, Node::Sparse(attr, _) if is_signed(attr));
+        Ok(Self {
+            root,
+            has_signed_products,
+        })
+    }
+
+    /// Binds an order by a path into JSON; `None` for any other. Errors: `InvalidRequest` if it has further keys.
+    pub(in crate::query) fn json_order(
+        keys: &[OrderKey],
+        schema: &NamespaceSchema,
+    ) -> Result<Option<Self>> {
+        for key in keys {
+            let Some(root) = bind_path(
+                &key.attribute,
+                Measure::Order {
+                    descending: key.descending,
+                },
+                schema,
+            )?
+            else {
+                continue;
+            };
+            if keys.len() > 1 {
+                return Err(Error::invalid(format!(
+                    "an order by `{:.200}`, a path into JSON, has no other key",
+                    key.attribute
+                )));
+            }
+            return Ok(Some(Self {
+                root,
+                has_signed_products: false,
+            }));
+        }
+        Ok(None)
     }
 }
 
@@ -46,6 +87,35 @@ fn bind(
         is_signed: false,
         is_time: false,
     };
+    match expr {
+        ScoreExpr::Attribute(name) => {
+            if let Some(node) = bind_path(name, Measure::Number, schema)? {
+                return Ok((
+                    node,
+                    ValueProperties {
+                        is_signed: true,
+                        is_time: false,
+                    },
+                ));
+            }
+        }
+        ScoreExpr::Dist { attribute, origin } if schema.nesting.json_path(attribute)?.is_some() => {
+            let node = GeoPoint::of(&origin.to_json())
+                .map(|origin| bind_path(attribute, Measure::Distance(origin), schema));
+            let refusal = || {
+                Error::invalid(format!(
+                    "`Dist` from `{attribute:.200}`: expected {}, found {}",
+                    GeoPoint::FORM,
+                    raw::show(origin)
+                ))
+            };
+            return Ok((
+                node.transpose()?.flatten().ok_or_else(refusal)?,
+                NON_NEGATIVE,
+            ));
+        }
+        _ => {}
+    }
     Ok(match expr {
         ScoreExpr::Filter(filter) => (Node::Filter(filter::bind(filter, schema)?), NON_NEGATIVE),
         ScoreExpr::Sparse { attribute, vector } => {
@@ -114,9 +184,20 @@ fn bind(
     })
 }
 
+fn bind_path(name: &str, measure: Measure, schema: &NamespaceSchema) -> Result<Option<Node>> {
+    let place = schema.nesting.json_path(name)?;
+    Ok(place.and_then(|(attribute, path)| {
+        Some(Node::Json(PathScore {
+            attr: schema.get(attribute)?.id,
+            path,
+            measure,
+        }))
+    }))
+}
+
 fn bind_sparse(name: &str, vector: &RawValue, schema: &NamespaceSchema) -> Result<Node> {
     let attribute = schema.get(name).ok_or_else(|| not_found(name))?;
-    if attribute.kind != AttributeType::Sparse {
+    if !attribute.kind.is_sparse() {
         return Err(Error::invalid(format!(
             "cannot rank by attribute `{name}`: expected a sparse vector, found {}",
             attribute.kind

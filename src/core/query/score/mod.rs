@@ -6,6 +6,7 @@
 //! where it counts as that constant.
 
 mod bind;
+mod json;
 #[cfg(test)]
 mod phrase_tests;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 
+use self::json::{Measure, PathScore};
 use super::late_interaction::LateInteraction;
 use super::request::Curve;
 use crate::error::cancellation::checkpoint;
@@ -44,6 +46,7 @@ enum Node {
     LateInteraction(Arc<LateInteraction>),
     Attribute(AttrId),
     Dist(AttrId, Origin),
+    Json(PathScore),
     Sum(Vec<Node>),
     Max(Vec<Node>, Option<f64>),
     Product(f64, Box<Node>),
@@ -56,12 +59,14 @@ enum Node {
 #[derive(Debug, Clone, PartialEq)]
 pub struct BoundScore {
     root: Node,
+    /// Whether it is only the product with a `{}f32`, which every row with a shared dimension matches.
+    has_signed_products: bool,
 }
 
 /// The scores of a batch's rows.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scores {
-    /// A finite, non-negative score per row.
+    /// A finite score per row. Only signed products and orders by JSON are negative.
     pub values: Vec<f64>,
     /// The matching rows.
     pub found: RowMask,
@@ -78,12 +83,29 @@ impl BoundScore {
     pub(super) fn late_interaction(ranking: LateInteraction) -> Self {
         Self {
             root: Node::LateInteraction(Arc::new(ranking)),
+            has_signed_products: false,
         }
     }
 
     /// Whether the score stands for the distance of a list of vectors.
     pub fn is_late_interaction(&self) -> bool {
         matches!(self.root, Node::LateInteraction(_))
+    }
+
+    /// Whether the score stands for a sort key, and is not returned.
+    pub fn is_json_order(&self) -> bool {
+        matches!(
+            self.root,
+            Node::Json(PathScore {
+                measure: Measure::Order { .. },
+                ..
+            })
+        )
+    }
+
+    /// Whether it is a product of sparse vectors that also matches at 0 or less.
+    pub fn has_signed_products(&self) -> bool {
+        self.has_signed_products
     }
 
     /// The extra column with the relevance of each row, which the caller must add to the batch.
@@ -161,7 +183,12 @@ impl BoundScore {
 
     /// Scores every row of a batch; an absent column reads as missing.
     pub fn eval(&self, batch: &RecordBatch) -> Scores {
-        let Column { mut values, found } = self.root.eval(batch);
+        let Column { mut values, found } = match &self.root {
+            Node::Sparse(attr, query) if self.has_signed_products => {
+                signed_products(batch, *attr, query)
+            }
+            root => root.eval(batch),
+        };
         for value in &mut values {
             // Clamp overflow to a value that JSON can represent.
             *value = if value.is_nan() {
@@ -186,7 +213,10 @@ impl Node {
             Self::LateInteraction(ranking) => {
                 into.attrs.insert(ranking.attribute);
             }
-            Self::Sparse(attr, _) | Self::Attribute(attr) | Self::Dist(attr, _) => {
+            Self::Sparse(attr, _)
+            | Self::Json(PathScore { attr, .. })
+            | Self::Attribute(attr)
+            | Self::Dist(attr, _) => {
                 into.attrs.insert(*attr);
             }
             Self::Sum(clauses) | Self::Max(clauses, _) => {
@@ -207,6 +237,7 @@ impl Node {
             | Self::Sparse(..)
             | Self::LateInteraction(_)
             | Self::Attribute(_)
+            | Self::Json(_)
             | Self::Dist(..) => {}
             Self::Sum(clauses) | Self::Max(clauses, _) => {
                 clauses.iter().for_each(|clause| clause.texts(into));
@@ -227,6 +258,7 @@ impl Node {
             | Self::Sparse(..)
             | Self::LateInteraction(_)
             | Self::Attribute(_)
+            | Self::Json(_)
             | Self::Dist(..) => false,
             Self::Sum(clauses) | Self::Max(clauses, _) => {
                 clauses.iter().all(Self::is_found_by_text)
@@ -242,7 +274,7 @@ impl Node {
     fn reads_values(&self) -> bool {
         match self {
             Self::Filter(_) | Self::Sparse(..) | Self::LateInteraction(_) | Self::Text(_) => false,
-            Self::Attribute(_) | Self::Dist(..) => true,
+            Self::Attribute(_) | Self::Dist(..) | Self::Json(_) => true,
             Self::Sum(clauses) | Self::Max(clauses, _) => clauses.iter().any(Self::reads_values),
             Self::Product(_, clause)
             | Self::When(_, clause)
@@ -271,6 +303,10 @@ impl Node {
             }
             Self::Attribute(attr) => Column {
                 values: map_numbers(batch, *attr, |value| value as f64, |value| value),
+                found: RowMask::all(n_rows),
+            },
+            Self::Json(score) => Column {
+                values: score.eval(batch),
                 found: RowMask::all(n_rows),
             },
             Self::Dist(attr, origin) => Column {
@@ -355,6 +391,19 @@ fn products(batch: &RecordBatch, attr: AttrId, query: &[sparse::Entry]) -> Colum
         column.map_or(0.0, |column| column.dot(row, query).max(0.0))
     };
     positive_column((0..n_rows).map(product).collect())
+}
+
+fn signed_products(batch: &RecordBatch, attr: AttrId, query: &[sparse::Entry]) -> Column {
+    let column = rows::column(batch, attr).and_then(|column| SparseColumn::of(column.as_ref()));
+    let product = |row: usize| {
+        let products = column
+            .filter(|column| !column.is_null(row))?
+            .shared(row, query);
+        products.fold(None, |sum, (_, product)| Some(sum.unwrap_or(0.0) + product))
+    };
+    let values = Vec::from_iter((0..batch.num_rows()).map(|row| product(row).unwrap_or(f64::NAN)));
+    let found = RowMask::from_fn(values.len(), |row| !values[row].is_nan());
+    Column { values, found }
 }
 
 /// The column in which the positive values match.

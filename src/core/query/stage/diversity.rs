@@ -43,7 +43,9 @@ impl BoundDiversity {
         Ok(Self {
             attribute: attribute.to_owned(),
             weight,
-            shared_metric: schema.metric.filter(|_| ranked_by == Some(attribute)),
+            shared_metric: schema
+                .metric_by_name(attribute)
+                .filter(|_| ranked_by == Some(attribute)),
         })
     }
 

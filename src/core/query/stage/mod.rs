@@ -106,7 +106,7 @@ impl RankingStage {
             offset: query.offset,
             limit: query.limit,
             has_grouped_search,
-            metric: vector.and(schema.metric),
+            metric: vector.and_then(|name| schema.metric_by_name(name)),
             diversity,
             inputs,
         })
@@ -176,6 +176,9 @@ impl RankingStage {
             }
             (Some(Dist::Distance(distance)), Some(DistanceMetric::EuclideanSquared)) => {
                 1.0 / (1.0 + distance.max(0.0).sqrt())
+            }
+            (Some(Dist::Distance(distance)), Some(DistanceMetric::Manhattan)) => {
+                1.0 / (1.0 + distance)
             }
             (Some(Dist::Distance(distance)), Some(_)) => (-distance).max(0.0),
             (Some(Dist::Distance(distance)), None) => super::late_interaction::score_of(distance),

@@ -218,7 +218,10 @@ impl TierField {
 pub fn descending_scores(rows: impl Iterator<Item = (f64, f64)>) -> impl Iterator<Item = f64> {
     let (mut factor, mut last_tier, mut last_score) = (1.0_f64, None, f64::INFINITY);
     rows.map(move |(tier, score)| {
-        if last_tier.replace(tier) != Some(tier) {
+        if last_tier
+            .replace(tier)
+            .is_some_and(|last_tier| last_tier != tier)
+        {
             factor = factor.min(TIER_SCORE_RATIO_MAX * last_score / score);
         }
         last_score = factor * score;

@@ -59,7 +59,9 @@ pub(super) fn input_of(
     segments: Vec<Arc<Segment>>,
 ) -> Result<BuildInput> {
     let kind = schema.by_id(job.attribute).map(|attribute| attribute.kind);
-    let (Some(AttributeType::Vector { dims, .. }), Some(metric)) = (kind, schema.metric) else {
+    let (Some(AttributeType::Vector { dims, .. }), Some(metric)) =
+        (kind, schema.index_metric(job.attribute))
+    else {
         return Err(discarded_error(namespace, "its attribute is gone"));
     };
     Ok(BuildInput {

@@ -42,6 +42,10 @@ pub(crate) async fn advance_unpublished(
     mut indexing: LoadIndexing,
 ) -> Result<LoadIndexing> {
     while let Some((_, attribute)) = load.schema.vectors().get(indexing.n_attributes) {
+        if load.schema.index_metric(attribute.id).is_none() {
+            indexing.n_attributes += 1;
+            continue;
+        }
         let input = load_input(namespace, load, attribute.id, &indexing.segments)?;
         let open_members = || Member::open_all(namespace, &input, 0..input.segments.len());
         let next = match indexing.build.take() {

@@ -98,6 +98,8 @@ pub(in crate::read) fn complete_schema(
                     optional: old_attribute.optional || new_attribute.optional,
                     embedding: old_attribute.embedding.clone(),
                     multi_vector: old_attribute.multi_vector,
+                    metric: old_attribute.metric,
+                    idf: old_attribute.idf,
                 }
             }
             // Values of another type are not missing ones, except that a list was never found by a vector search.
@@ -113,6 +115,9 @@ pub(in crate::read) fn complete_schema(
                 ..new_attribute.clone()
             },
         };
+        if new.nesting.is_json(name) && old.get(name).is_none() {
+            schema.nesting.0.insert(name.clone(), Container::Json);
+        }
         schema.attributes.insert(name.clone(), attribute);
     }
     schema

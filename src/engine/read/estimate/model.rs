@@ -172,6 +172,7 @@ impl<'a> SegmentModel<'a> {
                 ..
             }
             | BoundFilter::AnyElement { attr, .. }
+            | BoundFilter::AnyBetween { attr, .. }
             | BoundFilter::Missing(attr) => (*attr, None),
             other => return other.columns(residual),
         };

@@ -62,16 +62,19 @@ pub(in crate::read) async fn complete(
             .collect(),
     )
     .await?;
-    let is_vector = matches!(query.rank_by, RankBy::Vector { .. });
+    let metric = match &query.rank_by {
+        RankBy::Vector { attribute, .. } => source.schema.metric_by_name(attribute),
+        _ => None,
+    };
     let profile = Arc::new(Profile {
-        metric: source.schema.metric.filter(|_| is_vector),
+        metric,
         filter: query.filter.as_ref().map(describe),
         conditions: conditions
             .iter()
             .map(|(condition, _)| describe(condition))
             .collect(),
         filtered_out: source.live_rows().saturating_sub(n_matching),
-        candidates: if is_vector && !source.is_restricted {
+        candidates: if metric.is_some() && !source.is_restricted {
             work.distances().min(n_matching)
         } else {
             n_matching

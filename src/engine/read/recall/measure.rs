@@ -54,7 +54,7 @@ impl BoundRecall {
         check_range("num", limits::RECALL_SEARCHES_MAX, request.searches)?;
         check_range("top_k", limits::QUERY_LIMIT_MAX, request.top_k)?;
         let vectors = schema.vectors();
-        let (Some((first_name, _)), Some(metric)) = (vectors.first(), schema.metric) else {
+        let Some((first_name, _)) = vectors.first() else {
             return Err(Error::invalid("the namespace has no vectors to search"));
         };
         let name = request
@@ -67,6 +67,9 @@ impl BoundRecall {
         };
         let id = schema.get(name).map(|attribute| attribute.id);
         let id = id.ok_or_else(|| Error::internal(format!("attribute `{name}` is gone")))?;
+        let metric = schema
+            .metric_of(id)
+            .ok_or_else(|| Error::internal("a vector attribute without a distance metric"))?;
         let filter = request.filter.as_ref();
         Ok(Self {
             attribute: (name.into(), id),

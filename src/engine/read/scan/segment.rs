@@ -224,6 +224,11 @@ async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<
     }
     if let Some((attr, query)) = order.by_sparse() {
         let rows = first_by_posting_lists(part, &footer, (attr, query), k).await?;
+        let is_positive = footer.sparse(attr).is_none_or(|index| index.is_positive())
+            && query.iter().all(|(_, weight)| *weight > 0.0);
+        // The lists give only positive products, after which a scan may find others.
+        let rows =
+            rows.filter(|rows| !order.has_signed_products() || is_positive || rows.len() == k);
         return Ok(rows.map(without_values));
     }
     let Some(keys) = order.by_columns(&|attr| footer.indexed(attr)) else {

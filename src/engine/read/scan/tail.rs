@@ -120,11 +120,15 @@ fn coded_attribute(tail: &TailView, query: &BoundQuery) -> Option<AttrId> {
     let BoundRank::Vector {
         attribute,
         exact: false,
+        metric,
         ..
     } = &query.rank
     else {
         return None;
     };
+    if !metric.has_index() {
+        return None;
+    }
     let mut n_components = 0;
     let is_large = (tail.chunks.iter())
         // Before the lookup of the column, which is the cost in a tail of many small chunks.

@@ -114,7 +114,7 @@ impl IndexStorage {
                 .iter()
                 .find(|old| old.members() == members)
                 .cloned();
-            let shape = (state.schema.metric?, dims as usize);
+            let shape = (state.schema.metric_of(index.attribute)?, dims as usize);
             Some(reusable_reader.unwrap_or_else(|| self.reader(index, &state.segments, shape)))
         };
         state

@@ -6,6 +6,7 @@ mod condition;
 mod embedding;
 mod expiry;
 mod infer;
+mod json;
 mod long_text;
 mod nested;
 mod normalize;
@@ -256,11 +257,11 @@ fn casts(
     lists.filter_map(cast).collect()
 }
 
-/// Rejects patches to vectors, as turbopuffer does. Operations on single documents allow them, and an embedding follows its text.
+/// Rejects patches to required vectors, as turbopuffer does. Operations on single documents allow them, and an embedding follows its text.
 fn refuse_vectors(schema: &NamespaceSchema, label: &str, patches: &[Document]) -> Result<()> {
     let vectors = schema.vectors().into_iter();
     let vectors: Vec<&str> = vectors
-        .filter(|(_, attribute)| attribute.embedding.is_none())
+        .filter(|(_, attribute)| attribute.is_required() && attribute.embedding.is_none())
         .map(|(name, _)| name)
         .collect();
     if vectors.is_empty() {

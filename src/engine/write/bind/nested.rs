@@ -4,12 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::infer::VECTOR_ATTRIBUTE_NAME;
+use super::json;
 use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::document::{RawAttributes, RawValue};
+use crate::types::json::terms_name;
 use crate::types::nesting::{Container, is_below};
 use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, limits, schema};
 
+/// Memory for the terms of the JSON in one write, and for each beside its text. They may be many times the request.
+const TERM_BYTES_MAX: usize = 256 << 20;
+const TERM_OVERHEAD_BYTES: usize = 64;
 /// The type that holds the elements of a list of objects.
 const OBJECT_LIST_TYPE: AttributeType = AttributeType::Array(ScalarType::String);
 
@@ -56,6 +61,15 @@ pub(crate) fn check_paths(schema: &NamespaceSchema) -> Result<()> {
                 "attribute `{name}`: expected an object in every document, found {kind}"
             )));
         }
+        if let Some(json) = schema
+            .nesting
+            .ancestors(name, Container::Json)
+            .find(|json| *name != terms_name(json))
+        {
+            return Err(Error::invalid(format!(
+                "attribute `{name}` is a path into `{json}`, which is of type json and has no attributes"
+            )));
+        }
         if let Some(list) = schema.nesting.source_list(name)
             && !matches!(kind, AttributeType::Array(_) | AttributeType::ArrayUnknown)
         {
@@ -73,6 +87,8 @@ pub(super) struct Flattener<'a> {
     /// Interned paths, shared among documents.
     pub(super) paths: &'a mut RowSet<Arc<str>>,
     pub(super) flat_attributes: &'a mut RawAttributes,
+    /// The memory of the terms of the write so far.
+    pub(super) term_bytes: &'a mut usize,
     /// Whether values that the document replaces must be removed explicitly.
     pub(super) is_patch: bool,
 }
@@ -83,6 +99,9 @@ impl Flattener<'_> {
         if let Some(list) = self.schema.nesting.source_list(&name) {
             return match value {
                 RawValue::Null if !self.is_patch => Ok(()),
+                _ if self.schema.nesting.is_json(list) => Err(Error::invalid(format!(
+                    "attribute `{name}` is a path into JSON: write `{list}` as a whole"
+                ))),
                 _ => Err(Error::invalid(format!(
                     "attribute `{name}` is part of a list of objects: write `{list}` as a whole"
                 ))),
@@ -95,6 +114,7 @@ impl Flattener<'_> {
             .or_else(|| detect_container(self.schema, &name, &value));
         match (container, value) {
             (None, value) => self.flat_attributes.push((name, value)),
+            (Some(Container::Json), value) => self.add_json(name, &value)?,
             (Some(_), RawValue::Null) => {
                 let removed_names = self.attributes_to_reset(&name)?.into_iter().chain([name]);
                 self.flat_attributes
@@ -114,7 +134,7 @@ impl Flattener<'_> {
             }
             (Some(container), other) => {
                 let expected_shape = match container {
-                    Container::Object => "an object",
+                    Container::Object | Container::Json => "an object",
                     Container::List => "a list of objects only",
                 };
                 return Err(Error::invalid(format!(
@@ -123,6 +143,32 @@ impl Flattener<'_> {
                 )));
             }
         }
+        Ok(())
+    }
+
+    fn add_json(&mut self, name: Arc<str>, value: &RawValue) -> Result<()> {
+        let derived_name =
+            Some(terms_name(&name)).filter(|derived| self.schema.get(derived).is_some());
+        let stored = json::stored_form(value, derived_name.is_some());
+        let (text, terms) = stored.map_err(|error| error.within(&format!("attribute `{name}`")))?;
+        *self.term_bytes += terms
+            .iter()
+            .map(|term| term.len() + TERM_OVERHEAD_BYTES)
+            .sum::<usize>();
+        if *self.term_bytes > TERM_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "the index of the JSON in one write has at most {TERM_BYTES_MAX} bytes, found more: send fewer documents at once"
+            )));
+        }
+        if let Some(derived_name) = derived_name {
+            let terms = match text {
+                RawValue::Null => RawValue::Null,
+                _ => RawValue::Array(terms.into_iter().map(RawValue::String).collect()),
+            };
+            let derived_name = self.intern(&derived_name)?;
+            self.flat_attributes.push((derived_name, terms));
+        }
+        self.flat_attributes.push((name, text));
         Ok(())
     }
 

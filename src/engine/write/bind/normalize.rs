@@ -62,6 +62,7 @@ pub(super) struct Normalizer {
     default_expiry: Option<RawValue>,
     expires_at: Arc<str>,
     paths: RowSet<Arc<str>>,
+    term_bytes: usize,
 }
 
 impl Normalizer {
@@ -73,6 +74,7 @@ impl Normalizer {
             default_expiry: default_expiry.transpose()?,
             expires_at: EXPIRES_AT.into(),
             paths: RowSet::default(),
+            term_bytes: 0,
         })
     }
 
@@ -87,6 +89,7 @@ impl Normalizer {
         let mut flattener = Flattener {
             schema,
             paths: &mut self.paths,
+            term_bytes: &mut self.term_bytes,
             flat_attributes: attributes,
             is_patch,
         };

@@ -13,6 +13,7 @@ use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder};
 use crate::rows::layout;
 use crate::rows::offsets::push_bytes;
 use crate::rows::raw::{self, Mismatch};
+use crate::rows::sparse::Width;
 use crate::rows::{PatchedAttribute, padded_bytes};
 use crate::types::document::{Document, RawAttributes, RawValue};
 use crate::types::multi_vector::{MultiVector, encoded_list, encoding_name};
@@ -111,7 +112,7 @@ pub(super) fn build_rows(
             .filter(|shape| shape.is_indexed && !documents.is_empty())?;
         Some((
             name.as_str(),
-            Encoder::new(shape.dims as usize, schema.metric?),
+            Encoder::new(shape.dims as usize, schema.metric_of(attribute.id)?),
         ))
     });
     let encoders: Vec<(&str, Encoder)> = indexed_lists.collect();
@@ -246,9 +247,16 @@ fn push(
             check_size(bytes, bytes, target.filterable)?;
             Ok(push_bytes(builder, &value)?)
         }
-        (ColumnKind::Sparse(builder), AttributeType::Sparse) => {
-            let entries = raw::sparse(value)?;
-            bytes = entries.iter().map(|(name, _)| name.len() + 2).sum();
+        (ColumnKind::Sparse(builder), AttributeType::Sparse | AttributeType::SparseF32) => {
+            let width = Width::of(target.kind);
+            let entries = match width {
+                Width::Half => raw::sparse(value)?,
+                Width::Single => raw::sparse_query(value)?,
+            };
+            bytes = entries
+                .iter()
+                .map(|(name, _)| name.len() + width.bytes())
+                .sum();
             check_size(bytes, bytes, target.filterable)?;
             Ok(builder.push(&entries)?)
         }

@@ -1,7 +1,7 @@
 //! A request's schema declarations: attributes, their options, the id kind and the metric.
 
 use super::vectors::NewVectors;
-use super::{embedding, nested, tenant};
+use super::{embedding, json, nested, tenant};
 use crate::error::{Error, Result};
 use crate::filter::BoundFilter;
 use crate::rows::cast::{Cast, widened};
@@ -9,7 +9,7 @@ use crate::types::document::{AttributeSpec, SchemaSpec};
 use crate::types::embedding::EmbedChange;
 use crate::types::{
     AttrId, AttributeSchema, AttributeType, DistanceMetric, FullText, NamespaceSchema, ScalarType,
-    Tokenizer, schema, system,
+    Tokenizer, limits, schema, system,
 };
 
 /// Binds schema declarations alone, as a schema update without documents does.
@@ -111,17 +111,56 @@ pub(super) fn declare(
             new_schema.add(name, spec.attributes[name].kind, old_attribute.filterable)?;
         }
     }
+    // The first metric that is declared becomes the namespace's.
+    let mut declared_metrics = spec
+        .attributes
+        .values()
+        .filter_map(|attribute| attribute.metric);
+    let shared_metric = new_schema
+        .metric
+        .or_else(|| declared_metrics.find(|metric| metric.has_index()));
     // Copied and inferred schemas mention the expiry, whose type is fixed.
     for (name, attribute) in spec
         .attributes
         .iter()
         .filter(|(name, _)| !system::is_expiry_field(name))
     {
+        let is_new = new_schema.get(name).is_none();
         declare_attribute(&mut new_schema, name, attribute, format_level)?;
+        if is_new {
+            new_schema.set_own_metric(
+                name,
+                attribute
+                    .metric
+                    .filter(|metric| Some(*metric) != shared_metric),
+            );
+        }
     }
+    annotate(&mut new_schema, spec)?;
     tenant::check(&new_schema)?;
     embedding::declare(current_schema, &mut new_schema, spec)?;
     Ok(new_schema)
+}
+
+fn annotate(new_schema: &mut NamespaceSchema, spec: &SchemaSpec) -> Result<()> {
+    for (name, text) in &spec.annotations {
+        match text {
+            Some(text) => new_schema.annotations.insert(name.clone(), text.clone()),
+            None => new_schema.annotations.remove(name),
+        };
+    }
+    let n_bytes: usize = new_schema
+        .annotations
+        .iter()
+        .map(|(name, text)| name.len() + text.len())
+        .sum();
+    if n_bytes > limits::ANNOTATION_BYTES_MAX {
+        return Err(Error::invalid(format!(
+            "the settings that are kept with a schema have at most {} bytes, found {n_bytes}",
+            limits::ANNOTATION_BYTES_MAX
+        )));
+    }
+    Ok(())
 }
 
 /// Drops an attribute. Its id is never reused, so stored values stay unreachable even if the name is added again. Dropping a
@@ -130,6 +169,15 @@ fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
     if system::is_attribute(name) {
         return Err(Error::invalid(format!(
             "system attribute `{name}` cannot be dropped: patch it to null instead"
+        )));
+    }
+    if let Some(json) = new_schema
+        .nesting
+        .source_list(name)
+        .filter(|_| new_schema.nesting.is_terms(name))
+    {
+        return Err(Error::invalid(format!(
+            "`{name}` is a path into JSON: drop `{json}` as a whole"
         )));
     }
     let nesting = new_schema.nesting.clone();
@@ -181,7 +229,22 @@ fn declare_attribute(
     }
     check_text_options(name, spec)?;
     tenant::check_type(name, spec)?;
-    if spec.kind == AttributeType::Sparse && !spec.sparse_knn && new_schema.get(name).is_none() {
+    if spec.is_json || new_schema.nesting.is_json(name) {
+        return json::declare(new_schema, name, spec);
+    }
+    if new_schema.nesting.is_terms(name) {
+        return Err(Error::invalid(format!(
+            "`{name}` is a path into JSON, which has no declarations"
+        )));
+    }
+    if spec.multi_vector.is_some_and(|shape| shape.is_indexed)
+        && spec.metric.is_some_and(|metric| !metric.has_index())
+    {
+        return Err(Error::invalid(format!(
+            "attribute `{name}`: this metric has no index: leave out `late_interaction`"
+        )));
+    }
+    if spec.kind.is_sparse() && !spec.sparse_knn && new_schema.get(name).is_none() {
         return Err(Error::invalid(format!(
             "attribute `{name}`: type {} needs `sparse_knn`: {{\"distance_metric\": \"dot_product\"}}",
             spec.kind
@@ -207,6 +270,8 @@ fn declare_attribute(
         if let Some(added) = new_schema.attributes.get_mut(name) {
             (added.regex, added.glob, added.fuzzy) = (regex, glob, fuzzy);
             (added.full_text, added.tenant) = (full_text, tenant);
+            added.optional = spec.optional && spec.kind.is_vector();
+            added.idf = spec.idf == Some(true);
         }
         return Ok(());
     };
@@ -225,6 +290,12 @@ fn declare_attribute(
             existing.kind, spec.kind
         )));
     }
+    if spec.optional && existing.is_required() {
+        return Err(Error::invalid(format!(
+            "attribute `{name}`: `optional` cannot be added later: declare a new attribute with it"
+        )));
+    }
+    existing.idf = spec.idf.unwrap_or(existing.idf);
     if existing.kind.may_filter() {
         existing.tenant = spec.tenant.unwrap_or(existing.tenant);
         existing.filterable = spec
@@ -330,10 +401,12 @@ pub(super) fn finalize(
         let Some(attribute_metric) = attribute.metric else {
             continue;
         };
-        let first_metric = *requested_metric.get_or_insert(attribute_metric);
+        let own_metric = new_schema.get(name).and_then(|attribute| attribute.metric);
+        let first_metric =
+            own_metric.unwrap_or_else(|| *requested_metric.get_or_insert(attribute_metric));
         if first_metric != attribute_metric {
             return Err(Error::invalid(format!(
-                "attribute `{name}`: all vectors share one distance metric: expected {}, found {}",
+                "attribute `{name}`: the distance metric differs: expected {}, found {}",
                 first_metric.name(),
                 attribute_metric.name()
             )));

@@ -43,6 +43,7 @@ impl NewVectors {
             }
             match self {
                 Self::Optional => attribute.optional = true,
+                Self::FirstWrite if attribute.optional => {}
                 _ if previous_schema.vectors().is_empty() => {}
                 Self::FirstWrite => {
                     return Err(Error::invalid(format!(

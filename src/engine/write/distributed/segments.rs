@@ -147,12 +147,14 @@ impl SegmentWriter {
     /// The centroids of the driver's sample. Without them a segment trains its own.
     async fn sample_clusters(&self) -> SharedClusters {
         let mut shared_clusters = SharedClusters::new();
-        let (Some(sample), Some(metric)) = (&self.job.sample, self.job.schema.metric) else {
+        let Some(sample) = &self.job.sample else {
             return shared_clusters;
         };
         let reader = self.namespace.shared.reader(&Arc::new(sample.clone()));
         for (_, attribute) in self.job.schema.vectors() {
-            if let Ok(Some(clusters)) = reader.clusters(attribute.id, metric).await {
+            if let Some(metric) = self.job.schema.index_metric(attribute.id)
+                && let Ok(Some(clusters)) = reader.clusters(attribute.id, metric).await
+            {
                 shared_clusters.insert(attribute.id, clusters);
             }
         }
@@ -184,7 +186,9 @@ pub(crate) async fn index_segments(
     let n_rows: u64 = segments.iter().map(|segment| segment.rows).sum();
     if n_rows >= namespace.shared.options.vector_index.min_rows.max(1) {
         for (_, attribute) in job.schema.vectors() {
-            maintain::index_unpublished(namespace, job, attribute.id, &mut segments).await?;
+            if job.schema.index_metric(attribute.id).is_some() {
+                maintain::index_unpublished(namespace, job, attribute.id, &mut segments).await?;
+            }
         }
     }
     Ok(segments)

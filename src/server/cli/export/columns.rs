@@ -39,7 +39,11 @@ impl ParquetFile {
     pub(super) fn new(output: Box<dyn Write + Send>, schema: &Map<String, Value>) -> Result<Self> {
         let mut columns = Vec::with_capacity(schema.len());
         for (name, options) in schema {
-            let kind = options["type"].as_str().unwrap_or_default();
+            let kind = if super::is_json(options) {
+                "string"
+            } else {
+                options["type"].as_str().unwrap_or_default()
+            };
             let is_multi_vector = MultiVector::parse(kind).is_some();
             let kind = AttributeType::parse(if is_multi_vector {
                 &kind["[]".len()..]
@@ -116,7 +120,7 @@ fn column(kind: AttributeType, values: &[&Value]) -> Result<ArrayRef> {
             Arc::new(bytes.collect::<BinaryArray>())
         }
         AttributeType::ArrayUnknown => lists(values, |items| scalars(ScalarType::String, items)),
-        AttributeType::Sparse => sparse_vectors(values)?,
+        AttributeType::Sparse | AttributeType::SparseF32 => sparse_vectors(values)?,
     })
 }
 

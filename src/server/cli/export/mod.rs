@@ -141,17 +141,20 @@ async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) ->
         n_rows += rows.len() as u64;
         lacks_vector |=
             (rows.iter()).any(|row| vector_names.iter().any(|name| row[name].is_null()));
-        let flat_rows: Vec<Value> = match schema.keys().any(|name| name.contains('.')) {
+        let has_columns = matches!(
+            output,
+            ExportWriter::Table { .. } | ExportWriter::Parquet(_)
+        );
+        let flat_rows: Vec<Value> = match schema
+            .iter()
+            .any(|(name, options)| name.contains('.') || has_columns && is_json(options))
+        {
             true => rows
                 .iter()
                 .map(|row| nesting.flatten(row, &schema))
                 .collect(),
             false => Vec::new(),
         };
-        let has_columns = matches!(
-            output,
-            ExportWriter::Table { .. } | ExportWriter::Parquet(_)
-        );
         output.write(if has_columns && !flat_rows.is_empty() {
             flat_rows
         } else {
@@ -183,6 +186,11 @@ async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) ->
     destination.commit()?;
     schema_file.commit()?;
     Ok(n_rows)
+}
+
+/// Whether an attribute has the type `json`, which a table holds as text.
+fn is_json(options: &Value) -> bool {
+    options["type"] == crate::types::json::TYPE_NAME
 }
 
 /// Whether an attribute has a type such as `[768]f32`.

@@ -29,6 +29,9 @@ impl ObjectLayout {
         columns: &mut Map<String, Value>,
     ) {
         match value {
+            _ if !value.is_null() && schema.get(&path).is_some_and(super::is_json) => {
+                drop(columns.insert(path, value.to_string().into()))
+            }
             // An object that is an attribute itself is a sparse vector.
             Value::Object(entries) if !schema.contains_key(&path) => {
                 for (key, value) in entries {

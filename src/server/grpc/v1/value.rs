@@ -96,6 +96,7 @@ pub(super) fn attribute_messages(object: ObjectView<'_>) -> Result<BTreeMap<Stri
         })
         .into()),
         Field::Objects(objects) => to_json(objects).map(json_message),
+        Field::Json(json) => to_json(json).map(json_message),
     };
     object
         .fields()

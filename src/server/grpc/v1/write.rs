@@ -195,6 +195,8 @@ pub(super) fn metric_message(metric: DistanceMetric) -> proto::DistanceMetric {
         DistanceMetric::Cosine => proto::DistanceMetric::CosineDistance,
         DistanceMetric::EuclideanSquared => proto::DistanceMetric::EuclideanSquared,
         DistanceMetric::DotProduct => proto::DistanceMetric::DotProduct,
+        // No namespace has it.
+        DistanceMetric::Manhattan => proto::DistanceMetric::Unspecified,
     }
 }
 
@@ -229,7 +231,7 @@ fn attribute_json(attribute: proto::AttributeSchema) -> Result<Json> {
         (None, true) => false.into(),
         (None, false) => Json::Null,
     };
-    let is_sparse = attribute.r#type == AttributeType::Sparse.to_string();
+    let is_sparse = AttributeType::parse(&attribute.r#type).is_some_and(AttributeType::is_sparse);
     let options = fields([
         ("type", unless_default(attribute.r#type)),
         ("filterable", attribute.filterable.into()),

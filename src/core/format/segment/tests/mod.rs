@@ -75,7 +75,7 @@ fn value(seed: &mut Seed, kind: AttributeType) -> Value {
             let length = [0, 1, 33, 3_000][seed.below(4) as usize];
             Value::Bytes((0..length).map(|_| seed.below(256) as u8).collect())
         }
-        AttributeType::Sparse => {
+        AttributeType::Sparse | AttributeType::SparseF32 => {
             let mut dims: Vec<u64> = (0..seed.below(5)).map(|_| seed.below(90)).collect();
             dims.sort_unstable_by_key(u64::to_string);
             dims.dedup();
@@ -141,6 +141,7 @@ fn all_types() -> Vec<AttributeType> {
             AttributeType::ArrayUnknown,
             AttributeType::Bytes,
             AttributeType::Sparse,
+            AttributeType::SparseF32,
         ])
         .chain(vectors)
         .collect()

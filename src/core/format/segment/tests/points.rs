@@ -28,7 +28,7 @@ fn fetch(file: &Bytes, read: &PointRead) -> Vec<Bytes> {
 
 fn dense_types() -> Vec<AttributeType> {
     let mut types = all_types();
-    types.retain(|kind| *kind != AttributeType::Sparse);
+    types.retain(|kind| !kind.is_sparse());
     types
 }
 

@@ -199,7 +199,7 @@ fn schema_refuses_invalid_names_types_and_filterable_options() {
         "[1]f64",
         "[1]",
         "[]bytes",
-        "{}f32",
+        "{}f64",
         "[ 1]f32",
         "[1]f32 ",
     ] {

@@ -21,7 +21,7 @@ export const isString = ({ type }) => type.endsWith("string");
 /** @param {Attribute} attribute */
 export const isNumeric = ({ type }) => ["int", "uint", "float", "datetime"].includes(type);
 /** @param {Attribute} attribute */
-export const isFilterable = ({ type, filterable }) => filterable === true && type !== "[]unknown";
+export const isFilterable = ({ type, filterable }) => filterable === true && !["[]unknown", "json"].includes(type);
 
 /**
  * Lists the attributes that the search box covers: those with a text index, or else plain strings.

@@ -1,0 +1,191 @@
+//! The meaning of a test, on a parsed value.
+
+use std::collections::BTreeSet;
+use std::ops::RangeBounds;
+
+use serde_json::Value as Json;
+
+use crate::error::{Error, Result};
+use crate::rows::json::{microseconds, term_of};
+use crate::types::document::RawValue;
+use crate::types::filter::{Filter, JsonTest, TokenOp, WordRules};
+use crate::types::geo::GeoPoint;
+use crate::types::json::JsonPath;
+use crate::types::order_bits;
+
+/// A test at a path, ready for many values.
+#[derive(Debug, Clone, PartialEq)]
+pub struct PathTest {
+    pub(super) path: JsonPath,
+    pub(super) test: JsonTest,
+    /// The operands of `OneOf` and `NoneOf`.
+    operands: BTreeSet<String>,
+    words: Vec<String>,
+    pub(super) inner: Option<Box<Condition>>,
+}
+
+/// The filter of [`JsonTest::Element`].
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Condition {
+    And(Vec<Condition>),
+    Or(Vec<Condition>),
+    Not(Box<Condition>),
+    Leaf(Box<PathTest>),
+}
+
+impl Condition {
+    fn new(filter: &Filter) -> Result<Self> {
+        let all = |children: &[Filter]| children.iter().map(Self::new).collect::<Result<_>>();
+        Ok(match filter {
+            Filter::And(children) => Self::And(all(children)?),
+            Filter::Or(children) => Self::Or(all(children)?),
+            Filter::Not(child) => Self::Not(Box::new(Self::new(child)?)),
+            Filter::Json { path, test, .. } => {
+                Self::Leaf(Box::new(PathTest::new(path.clone(), test.clone())?))
+            }
+            _ => {
+                return Err(Error::invalid(
+                    "the filter of an element can only test paths into that element",
+                ));
+            }
+        })
+    }
+
+    fn holds(&self, root: &Json) -> bool {
+        match self {
+            Self::And(children) => children.iter().all(|child| child.holds(root)),
+            Self::Or(children) => children.iter().any(|child| child.holds(root)),
+            Self::Not(child) => !child.holds(root),
+            Self::Leaf(test) => test.holds(Some(root)),
+        }
+    }
+}
+
+/// Like the term, but with the whole of a long text.
+fn key_of(value: &Json) -> String {
+    value
+        .as_str()
+        .map_or_else(|| term_of(value), |text| format!("\"{text}"))
+}
+
+fn words(text: &str, rules: &WordRules, is_query: bool) -> Vec<String> {
+    let is_gap = |letter: char| {
+        if rules.keeps_punctuation {
+            letter.is_whitespace()
+        } else {
+            !letter.is_alphanumeric()
+        }
+    };
+    let max_chars = rules.max_chars.unwrap_or(usize::MAX);
+    let word = |piece: &str| {
+        let word = if rules.keeps_case {
+            piece.to_owned()
+        } else {
+            piece.to_lowercase()
+        };
+        let n_chars = word.chars().count();
+        if n_chars < rules.min_chars.max(1) {
+            return None;
+        }
+        if rules.matches_prefixes && is_query {
+            return Some(word.chars().take(max_chars).collect());
+        }
+        (!rules.stop_words.contains(&word) && (rules.matches_prefixes || n_chars <= max_chars))
+            .then_some(word)
+    };
+    text.split(is_gap).filter_map(word).collect()
+}
+
+impl PathTest {
+    /// Errors: `InvalidRequest` for the filter of an element.
+    pub(super) fn new(path: JsonPath, test: JsonTest) -> Result<Self> {
+        let (mut operands, mut query_words, mut inner) = (BTreeSet::new(), Vec::new(), None);
+        match &test {
+            JsonTest::OneOf(values) | JsonTest::NoneOf(values) => operands.extend(
+                values
+                    .iter()
+                    .map(RawValue::to_json)
+                    .map(|value| key_of(&value)),
+            ),
+            JsonTest::Words(_, text, rules) => query_words = words(text, rules, true),
+            JsonTest::Element(filter) => inner = Some(Box::new(Condition::new(filter)?)),
+            _ => {}
+        }
+        Ok(Self {
+            path,
+            test,
+            operands,
+            words: query_words,
+            inner,
+        })
+    }
+
+    /// The number of its operands.
+    pub(in crate::filter) fn parts(&self) -> usize {
+        self.operands.len() + self.words.len()
+    }
+
+    /// Tests the value of a row, if it has one.
+    pub(in crate::filter) fn holds(&self, root: Option<&Json>) -> bool {
+        let values = || root.map(|root| self.path.values(root)).unwrap_or_default();
+        let count = |value: &Json| {
+            value
+                .as_array()
+                .map_or(u64::from(!value.is_null()), |items| items.len() as u64)
+        };
+        match (&self.test, &self.inner) {
+            (JsonTest::Empty, _) => values().into_iter().all(|value| count(value) == 0),
+            (JsonTest::Count(range), _) => match &values()[..] {
+                [] => range.contains(&0),
+                values => values.iter().any(|value| range.contains(&count(value))),
+            },
+            (_, Some(inner)) => {
+                let mut elements = values().into_iter().filter_map(Json::as_array).flatten();
+                elements.any(|element| element.is_object() && inner.holds(element))
+            }
+            _ => root
+                .is_some_and(|root| self.path.elements(root).any(|element| self.passes(element))),
+        }
+    }
+
+    fn passes(&self, element: &Json) -> bool {
+        match (&self.test, element) {
+            (JsonTest::Null, _) => element.is_null(),
+            (_, Json::Null) => false,
+            (JsonTest::OneOf(_), _) => self.operands.contains(&key_of(element)),
+            (JsonTest::NoneOf(_), _) => !self.operands.contains(&key_of(element)),
+            (JsonTest::Numbers(range), _) => element
+                .as_f64()
+                .is_some_and(|number| range.contains(&order_bits::of_float(number))),
+            (JsonTest::Times(range), Json::String(text)) => {
+                microseconds(text).is_some_and(|time| range.contains(&order_bits::of_int(time)))
+            }
+            (JsonTest::Texts(range), Json::String(text)) => range.contains(text),
+            (JsonTest::Prefix(prefix), Json::String(text)) => text.starts_with(prefix),
+            (JsonTest::Words(op, _, rules), Json::String(text)) if !self.words.is_empty() => {
+                let own_words = words(text, rules, false);
+                if *op == TokenOp::Sequence {
+                    return own_words
+                        .windows(self.words.len())
+                        .any(|window| window == self.words);
+                }
+                let own_words = BTreeSet::from_iter(&own_words);
+                let mut found = self.words.iter().map(|word| {
+                    let next = own_words.range::<&String, _>(word..).next();
+                    next.is_some_and(|next| {
+                        *next == word || rules.matches_prefixes && next.starts_with(word)
+                    })
+                });
+                if *op == TokenOp::All {
+                    found.all(|is_found| is_found)
+                } else {
+                    found.any(|is_found| is_found)
+                }
+            }
+            (JsonTest::Within(region), _) => {
+                GeoPoint::of(element).is_some_and(|point| region.contains(point))
+            }
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Attributes of type `json`, and the points in them.
+
+use serde_json::{Value, json};
+
+use super::rig::{QUERY, Rig, WRITE, assert_includes};
+
+fn values() -> Vec<Value> {
+    vec![
+        json!({"n": 1, "tags": ["a", "b"], "text": "The red fox", "at": "2024-05-01T10:00:00+02:00"}),
+        json!({"n": 1.0, "tags": "a", "none": null, "empty": {}, "id": 9, "a.b": 1}),
+        json!({"n": "1", "tags": [], "items": [{"k": 1, "v": [2, 2.5]}, {"k": 3}], "large": 9_007_199_254_740_993_u64}),
+        json!({"n": [7, 2.5, null, true], "at": "2024-05-01T09:00:00Z"}),
+        json!("only a text"),
+        json!([1, 2, 3]),
+    ]
+}
+
+async fn rig_with(values: Vec<Value>) -> Rig {
+    let rig = Rig::new();
+    let rows = (1..)
+        .zip(values)
+        .map(|(id, value)| json!({"id": id, "meta": value}));
+    rig.write(json!({"schema": {"meta": "json"}, "upsert_rows": Value::from_iter(rows.chain([json!({"id": 99})]))})).await;
+    rig
+}
+
+async fn stored_values(rig: &Rig, name: &str) -> Vec<Value> {
+    let rows = rig.documents(name).await;
+    rows.as_array()
+        .expect("rows")
+        .iter()
+        .filter_map(|row| row.get("meta").cloned())
+        .collect()
+}
+
+#[tokio::test]
+async fn any_value_returns_as_sent_and_is_filtered_and_sorted_by_path() {
+    let mut rig = rig_with(values()).await;
+    rig.in_every_place(async |rig| {
+        assert_eq!(stored_values(rig, "t").await, values());
+        assert_eq!(
+            rig.documents("t").await[0],
+            json!({"id": 1, "meta": values()[0]})
+        );
+        for (filters, ids) in [
+            (json!(["meta.n", "Eq", 1]), vec![1, 2]),
+            (json!(["meta.n", "Eq", "1"]), vec![3]),
+            (json!(["meta.n", "In", [true]]), vec![4]),
+            (json!(["meta.n", "Gt", 2]), vec![4]),
+            (json!(["meta.n", "Eq", null]), vec![5, 6, 99]),
+            (json!(["meta.tags", "Contains", "a"]), vec![1, 2]),
+            (json!(["meta.tags[1]", "Eq", "b"]), vec![1]),
+            (json!(["meta.items[].v", "Eq", 2.5]), vec![3]),
+            (json!(["meta.\"a.b\"", "Eq", 1]), vec![2]),
+            (
+                json!(["meta.large", "Eq", 9_007_199_254_740_993_u64]),
+                vec![3],
+            ),
+            (
+                json!(["meta.large", "Eq", 9_007_199_254_740_992_u64]),
+                vec![],
+            ),
+            (
+                json!(["meta.text", "ContainsAllTokens", "FOX red"]),
+                vec![1],
+            ),
+            (json!(["meta", "Eq", "only a text"]), vec![5]),
+            (json!("meta.n != 1"), vec![3, 4]),
+        ] {
+            assert_eq!(
+                rig.ids(json!({"filters": filters, "limit": 9})).await,
+                ids,
+                "{filters}"
+            );
+        }
+        assert_eq!(
+            rig.ids(json!({"rank_by": ["meta.at", "desc"], "limit": 2}))
+                .await,
+            [4, 1]
+        );
+    })
+    .await;
+    let schema = rig.get("schema").await;
+    assert_includes(&schema["meta"], json!({"type": "json", "filterable": true}));
+    assert_eq!(schema.as_object().expect("an object").len(), 2);
+}
+
+#[tokio::test]
+async fn patches_branches_and_restores_keep_the_index_true_to_the_values() {
+    let mut rig = rig_with(vec![json!({"n": 1}), json!({"n": 2}), json!({"n": 3})]).await;
+    rig.post("flush").await;
+    rig.ok("POST", "snapshots", json!({"name": "first"})).await;
+    rig.write_to("b", json!({"branch_from_namespace": "t"}))
+        .await;
+    rig.write_to("b", json!({"patch_rows": [{"id": 3, "meta": {"n": 2}}]}))
+        .await;
+    rig.write(json!({"patch_rows": [{"id": 1, "meta": {"m": 2}}]}))
+        .await;
+    rig.write(
+        json!({"patch_by_filter": {"filters": ["meta.n", "Eq", 2], "patch": {"meta": null}}}),
+    )
+    .await;
+    rig.ok("POST", "merge", json!({"from": "b"})).await;
+    let has_n = json!({"filters": ["meta.n", "In", [1, 2]], "limit": 9});
+    rig.in_every_place(async |rig| {
+        assert_eq!(
+            stored_values(rig, "t").await,
+            [json!({"m": 2}), json!({"n": 2})]
+        );
+        assert_eq!(rig.ids(has_n.clone()).await, [3]);
+    })
+    .await;
+    rig.write(json!({"schema": {"meta": {"drop": true}}})).await;
+    assert_eq!(
+        rig.get("schema")
+            .await
+            .as_object()
+            .expect("an object")
+            .len(),
+        1
+    );
+    rig.post("snapshots/first/restore").await;
+    assert_eq!(rig.ids(has_n).await, [1, 2]);
+    rig.collect().await;
+}
+
+#[tokio::test]
+async fn points_are_filtered_by_region_and_ranked_by_distance() {
+    let point = |lat: f64, lon: f64| json!({"lat": lat, "lon": lon});
+    let (oslo, bergen, fiji, samoa) = (
+        point(59.91, 10.75),
+        point(60.39, 5.32),
+        point(-17.7, 178.1),
+        point(-13.8, -172.1),
+    );
+    let mut rig = rig_with(vec![
+        oslo.clone(),
+        bergen,
+        json!([fiji, samoa]),
+        samoa.clone(),
+        json!({"lat": "59.9", "lon": 10.7}),
+    ])
+    .await;
+    rig.in_every_place(async |rig| {
+        let ring = [point(50.0, 0.0), point(70.0, 0.0), point(70.0, 20.0), point(50.0, 20.0)];
+        let hole = [point(59.0, 10.0), point(61.0, 10.0), point(60.0, 12.0)];
+        // Bergen is 305 km from Oslo.
+        for (op, region, ids) in [
+            ("GeoRadius", json!({"center": oslo, "meters": 300_000}), vec![1]),
+            ("GeoRadius", json!({"center": oslo, "meters": 310_000}), vec![1, 2]),
+            ("GeoBox", json!({"top_left": point(0.0, 170.0), "bottom_right": point(-20.0, -175.0)}), vec![3]),
+            ("GeoPolygon", json!({"points": ring, "holes": [hole]}), vec![2]),
+        ] {
+            assert_eq!(rig.ids(json!({"filters": ["meta", op, region], "limit": 9})).await, ids, "{op}");
+        }
+        let nearest = json!({"rank_by": ["Decay", ["Dist", ["Attribute", "meta"], oslo], {"midpoint": 1_000_000}], "limit": 2});
+        assert_eq!(rig.ids(nearest).await, [1, 2]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn invalid_declarations_values_and_filters_are_refused() {
+    let rig = rig_with(values()).await;
+    let deep = (0..101).fold(json!(1), |inner, _| json!([inner]));
+    for (body, cause) in [
+        (
+            json!({"schema": {"meta": "string"}}),
+            "its type cannot change",
+        ),
+        (json!({"schema": {"meta.n": "int"}}), "meta"),
+        (
+            json!({"schema": {"meta": {"type": "json", "filterable": false}}}),
+            "cannot change",
+        ),
+        (
+            json!({"schema": {"other": {"type": "json", "regex": true}}}),
+            "no other option",
+        ),
+        (
+            json!({"upsert_rows": [{"id": 1, "meta.$terms": ["x"]}]}),
+            "meta",
+        ),
+        (json!({"upsert_rows": [{"id": 1, "meta": deep}]}), "100"),
+    ] {
+        rig.refused("POST", WRITE, body, 400, cause).await;
+    }
+    for (filters, cause) in [
+        (json!(["meta.n", "Glob", "*"]), "string attribute"),
+        (json!(["meta..n", "Eq", 1]), "invalid path"),
+    ] {
+        rig.refused(
+            "POST",
+            QUERY,
+            json!({"filters": filters, "limit": 9}),
+            400,
+            cause,
+        )
+        .await;
+    }
+    assert_eq!(stored_values(&rig, "t").await, values());
+    let older = Rig::with(|options| options.format_level = 12);
+    let (status, answer) = older
+        .call(
+            "POST",
+            WRITE,
+            json!({"schema": {"meta": "json"}, "upsert_rows": [{"id": 1}]}),
+        )
+        .await;
+    assert!(
+        status >= 400 && answer.to_string().contains("format_level"),
+        "{answer}"
+    );
+}

@@ -1,0 +1,84 @@
+//! A metric for each vector, and sparse vectors with 32-bit weights and inverse document frequency.
+
+use serde_json::{Value, json};
+
+use super::rig::{Rig, WRITE, assert_includes};
+
+#[tokio::test]
+async fn each_vector_is_searched_by_its_own_metric_also_through_an_index() {
+    let mut rig = Rig::new();
+    let metrics = [
+        "cosine_distance",
+        "dot_product",
+        "euclidean_squared",
+        "manhattan",
+    ];
+    let declare = |metric| {
+        (
+            metric,
+            json!({"type": "[2]f32", "ann": {"distance_metric": metric}}),
+        )
+    };
+    let row = |id: u64, vector: [f64; 2]| {
+        Value::from_iter(
+            metrics
+                .map(|name| (name, json!(vector)))
+                .into_iter()
+                .chain([("id", id.into())]),
+        )
+    };
+    let far_rows = (5..3_000).map(|id| row(id, [-1.0 - (id % 50) as f64, -1.0 - (id / 50) as f64]));
+    let rows = [
+        row(1, [0.1, 0.1]),
+        row(2, [9.0, 5.0]),
+        row(3, [1.3, 0.7]),
+        row(4, [1.0, 1.5]),
+    ]
+    .into_iter()
+    .chain(far_rows);
+    rig.write(json!({"schema": Value::from_iter(metrics.map(declare)), "upsert_rows": Value::from_iter(rows)})).await;
+    rig.in_every_place(async |rig| {
+        for (name, (id, distance)) in
+            metrics
+                .into_iter()
+                .zip([(1, 0.0), (2, -14.0), (3, 0.18), (4, 0.5)])
+        {
+            let found = rig
+                .query(json!({"rank_by": [name, "ANN", [1, 1]], "limit": 1}))
+                .await;
+            assert_includes(&found["rows"], json!([{"id": id, "$dist": distance}]));
+        }
+    })
+    .await;
+    rig.refused(
+        "POST",
+        WRITE,
+        json!({"schema": {"manhattan": declare("dot_product").1}}),
+        400,
+        "the distance metric differs",
+    )
+    .await;
+    rig.collect().await;
+}
+
+#[tokio::test]
+async fn sparse_weights_keep_32_bits_and_idf_counts_the_live_documents_whatever_the_filter() {
+    let mut rig = Rig::new();
+    let options = |idf| json!({"type": "{}f32", "sparse_knn": {"distance_metric": "dot_product", "idf": idf}});
+    let rows = (1..=40).map(|id| json!({"id": id, "plain": {"a": 100_001.5 - 10_000.0 * f64::from(id)}, "words": {(if id == 1 { "rare" } else { "common" }): 1}}));
+    rig.write(json!({"schema": {"plain": options(false), "words": options(true)}, "upsert_rows": Value::from_iter(rows)})).await;
+    rig.post("flush").await;
+    rig.write(json!({"deletes": [39, 40], "patch_rows": [{"id": 2, "words": {"rare": 2}}]}))
+        .await;
+    let idf = |n_matches: f64| ((38.0 - n_matches + 0.5) / (n_matches + 0.5)).ln_1p();
+    rig.in_every_place(async |rig| {
+        let search = |name: &str, weights: Value, filter: &str| json!({"rank_by": [name, "SparseKNN", weights], "filters": filter, "limit": 9});
+        let found = rig.query(search("plain", json!({"a": 1}), "id IN (1, 20)")).await;
+        assert_includes(&found["rows"], json!([{"id": 1, "$dist": 90_001.5}, {"id": 20, "$dist": -99_998.5}]));
+        let found = rig.query(search("plain", json!({"a": 1}), "id = 20")).await;
+        assert_includes(&found["rows"], json!([{"id": 20, "$dist": -99_998.5}]));
+        let found = rig.query(search("words", json!({"rare": 1, "common": 1}), "id IN (2, 3)")).await;
+        assert_includes(&found["rows"], json!([{"id": 2, "$dist": 2.0 * idf(2.0)}, {"id": 3, "$dist": idf(36.0)}]));
+    })
+    .await;
+}
