@@ -68,8 +68,25 @@ fn generate() -> Vec<(String, Vec<u8>)> {
         .into_iter()
         .map(|(module, code)| (module.to_file_name_or("_"), code.into_bytes()));
     sources
-        .chain([("descriptors.binpb".to_owned(), descriptors.encode_to_vec())])
+        .chain([
+            ("descriptors.binpb".to_owned(), descriptors.encode_to_vec()),
+            (
+                "qdrant.binpb".to_owned(),
+                qdrant_descriptors().encode_to_vec(),
+            ),
+        ])
         .collect()
+}
+
+/// Qdrant's interface has no generated code: the server converts its messages by these.
+fn qdrant_descriptors() -> FileDescriptorSet {
+    let mut descriptors = protox::compile(["qdrant/points.proto"], ["../../proto"])
+        .unwrap_or_else(|error| panic!("{error:?}"));
+    descriptors
+        .file
+        .iter_mut()
+        .for_each(|file| file.source_code_info = None);
+    descriptors
 }
 
 #[test]

@@ -13,6 +13,7 @@ from mock_models import FACT, MockModels
 OTHER_PAGES = {
     "analytics": "tests/analytics/test_manual.py follows it",
     "grpc": "tests/protocols/test_manual.py follows it",
+    "qdrant": "tests/qdrant/test_manual.py follows it",
     "embedding": "its blocks are the engine's doctests",
     **dict.fromkeys(
         ["configuration", "errors", "maintenance", "mcp", "monitoring", "operating", "recovery", "scaling"]

@@ -54,11 +54,12 @@ const LAYERS: &[(&str, &str)] = &[
     ("wire",             "BASE config runtime models text filter query format fleet engine files access tenancy"),
     ("import",           "BASE config runtime query engine db files tenancy wire"),
     ("service",          "BASE ENGINE config telemetry runtime models query format fleet access tenancy wire import"),
+    ("qdrant",           "BASE runtime rows query engine tenancy wire service"),
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
     ("mcp",              "BASE config telemetry chunks tenancy wire service"),
-    ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service mcp"),
-    ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service http"),
+    ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service qdrant mcp"),
+    ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service qdrant http"),
     ("cli",              "CORE IO STORAGE ENGINE API observability mcp http grpc"),
     // Python
     ("binding",          "BASE config runtime models query engine files chunks documents tenancy wire import service observability http cli"),

@@ -9,6 +9,8 @@ mod action;
 mod admin;
 mod aliases;
 mod caller;
+#[cfg(feature = "qdrant")]
+mod composition;
 mod distributed;
 mod embedded;
 mod embeddings;

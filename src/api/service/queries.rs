@@ -41,7 +41,7 @@ impl Tenant {
         })
     }
 
-    pub(super) fn query_in_place<'a>(
+    pub(crate) fn query_in_place<'a>(
         &'a self,
         request: &'a mut QueryRequest,
     ) -> Call<'a, QueryResponse> {

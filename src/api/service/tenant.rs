@@ -117,14 +117,14 @@ impl Tenant {
         &self.0.name
     }
 
-    pub(super) fn alias(&self) -> Option<&NamespaceName> {
+    pub(crate) fn alias(&self) -> Option<&NamespaceName> {
         self.0.alias.as_ref()
     }
 
     /// Like [`Caller::receive`], but charges decompression and parsing to the tenant's share of the CPU.
     pub fn receive(&self, body: Body) -> Call<'_, Payload> {
         self.caller()
-            .receive_with_share(Some(self.0.share.clone()), body)
+            .receive_with_share(Some(self.cpu_share()), body)
     }
 
     /// Runs an operation if its action is allowed, within the tenant's share of the CPU and its limit on new namespaces.
@@ -161,6 +161,10 @@ impl Tenant {
         terms.needs_recheck |= terms.quotas != quotas;
         terms.quotas = quotas;
         Ok(())
+    }
+
+    pub(super) fn cpu_share(&self) -> CpuShare {
+        self.0.share.clone()
     }
 
     pub(super) fn engine(&self) -> &Engine {

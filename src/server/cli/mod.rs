@@ -183,7 +183,6 @@ impl SettingsArgs {
 }
 
 /// The refusal of something that this build has left out.
-#[cfg(not(all(feature = "grpc", feature = "mcp")))]
 fn missing_feature_error(subject: &str, feature: &str) -> Error {
     Error::invalid(format!(
         "{subject} is not in this build: build Elacsym with the Cargo feature `{feature}`"

@@ -63,6 +63,7 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
 
     let event_loops = EventLoops::start(0)?;
     let (http_socket, grpc_socket) = bind_sockets(&settings.server).await?;
+    let qdrant_ports = bind_qdrant(&settings).await?;
     let identity = join_fleet(&settings, &node, http_socket.as_ref()).await?;
     let shutdown = Shutdown::new();
     let signals = listen_for_signals(shutdown.clone())?;
@@ -70,6 +71,7 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
         && http_socket
             .iter()
             .chain(&grpc_socket)
+            .chain(qdrant_ports.iter().map(|port| &port.socket))
             .any(|(_, address)| !address.ip().is_loopback())
     {
         tracing::info!("keys travel unencrypted unless a proxy terminates TLS: see `tls.cert`");
@@ -84,6 +86,9 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     }
     if let Some((_, address)) = &grpc_socket {
         announce(&format!("gRPC on {address}"));
+    }
+    for port in &qdrant_ports {
+        announce(&format!("Qdrant's {} on {}", port.protocol, port.socket.1));
     }
     if let Some((url, demo)) = url.zip(demo) {
         announce(&demo.queries(&url));
@@ -104,17 +109,22 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     let ports = [
         (http_socket, tls, http_router),
         #[cfg(feature = "grpc")]
-        (grpc_socket, grpc_tls, crate::grpc::router(service)),
+        (grpc_socket, grpc_tls, crate::grpc::router(service.clone())),
     ];
-    let server = join_all(ports.into_iter().filter_map(|(socket, tls, router)| {
-        let listener = Listener::new(socket?.0, &settings.server, tls);
-        Some(http::serve(
-            listener,
-            router,
-            &event_loops,
-            shutdown.triggered(),
-        ))
-    }));
+    let qdrant_ports = qdrant_ports
+        .into_iter()
+        .map(|port| (Some(port.socket), port.tls, (port.router)(service.clone())));
+    let server = join_all(ports.into_iter().chain(qdrant_ports).filter_map(
+        |(socket, tls, router)| {
+            let listener = Listener::new(socket?.0, &settings.server, tls);
+            Some(http::serve(
+                listener,
+                router,
+                &event_loops,
+                shutdown.triggered(),
+            ))
+        },
+    ));
     let mut server = std::pin::pin!(server);
     // Requests that drain still need current keys, so this task outlasts them.
     let (background_tasks, background_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
@@ -193,6 +203,47 @@ async fn bind_sockets(settings: &ServerSettings) -> Result<(Option<Socket>, Opti
         outcome => outcome.map_err(|error| error.within("gRPC"))?,
     };
     Ok((http_socket, grpc_socket))
+}
+
+/// A listener for Qdrant's API.
+struct QdrantPort {
+    protocol: &'static str,
+    socket: Socket,
+    tls: Option<Tls>,
+    router: fn(Service) -> http::Router,
+}
+
+async fn bind_qdrant(settings: &Settings) -> Result<Vec<QdrantPort>> {
+    let routers: &[fn(Service) -> http::Router] = &[
+        #[cfg(feature = "qdrant")]
+        http::qdrant::router,
+        #[cfg(all(feature = "qdrant", feature = "grpc"))]
+        crate::grpc::qdrant::router,
+    ];
+    let addresses = [
+        ("REST", settings.qdrant.listen),
+        ("gRPC", settings.qdrant.grpc_listen),
+    ];
+    let mut ports = Vec::new();
+    for (position, (protocol, address)) in addresses.into_iter().enumerate() {
+        let subject = format!("Qdrant's {protocol}");
+        if let Some(socket) = bind(address)
+            .await
+            .map_err(|error| error.within(&subject))?
+        {
+            let feature = if routers.is_empty() { "qdrant" } else { "grpc" };
+            let router = *routers
+                .get(position)
+                .ok_or_else(|| super::missing_feature_error(&subject, feature))?;
+            ports.push(QdrantPort {
+                protocol,
+                socket,
+                tls: Tls::load(&settings.tls).await?,
+                router,
+            });
+        }
+    }
+    Ok(ports)
 }
 
 async fn bind(address: Option<SocketAddr>) -> Result<Option<Socket>> {

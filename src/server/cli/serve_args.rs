@@ -28,6 +28,9 @@ pub(super) struct ServeArgs {
     /// Port for gRPC [default: 50051 if HTTP is on 127.0.0.1:3000 or off, otherwise none]
     #[arg(long, value_name = "PORT")]
     grpc_port: Option<u16>,
+    /// Also serve Qdrant's API, on ports 6333 (REST) and 6334 (gRPC) of the same address
+    #[arg(long)]
+    qdrant: bool,
     /// Serve only HTTP
     #[arg(long)]
     no_grpc: bool,
@@ -96,6 +99,14 @@ impl ServeArgs {
         ])?;
         if let Some(port) = self.http_port {
             settings.server.listen.set_port(port);
+        }
+        if self.qdrant {
+            let [rest, grpc] = config::QdrantSettings::USUAL_PORTS
+                .map(|port| (settings.server.listen.ip(), port).into());
+            settings.qdrant.listen.get_or_insert(rest);
+            if cfg!(feature = "grpc") {
+                settings.qdrant.grpc_listen.get_or_insert(grpc);
+            }
         }
         if self.embed {
             config::load::add_default_model(&mut settings);

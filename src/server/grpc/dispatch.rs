@@ -29,26 +29,49 @@ const CONTENT_TYPE: &str = "application/grpc";
 
 /// Builds the router of the gRPC port, for [`crate::http::serve`].
 pub fn router(service: Service) -> Router {
+    router_for(service, respond)
+}
+
+/// Builds a router that passes on only requests of gRPC.
+pub(super) fn router_for<F: Future<Output = Response> + Send + 'static>(
+    service: Service,
+    respond: fn(Service, Request) -> F,
+) -> Router {
     Router::new().fallback_service(tower::service_fn(move |request| {
-        respond(service.clone(), request)
+        let response = is_grpc(&request).then(|| respond(service.clone(), request));
+        async move {
+            Ok::<_, Infallible>(match response {
+                Some(response) => response.await,
+                None => refuse_http(),
+            })
+        }
     }))
 }
 
-async fn respond(service: Service, request: Request) -> Result<Response, Infallible> {
-    if !is_grpc(&request) {
-        let error = Error::invalid(
-            "this port serves gRPC: expected HTTP/2 and `content-type: application/grpc`; the HTTP API has a port of its own",
-        );
-        return Ok(
-            Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error).render("", HeaderMap::new())
-        );
-    }
+fn refuse_http() -> Response {
+    let error = Error::invalid(
+        "this port serves gRPC: expected HTTP/2 and `content-type: application/grpc`; the HTTP API has a port of its own",
+    );
+    Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, error).render("", HeaderMap::new())
+}
+
+async fn respond(service: Service, request: Request) -> Response {
     let method = methods::find(request.uri().path());
     let (path, permission, kind) = method.map_or(
         (NO_ROUTE, Permission::Public, RouteKind::Repeatable),
         |method| (method.path, method.permission, method.kind),
     );
     let observation = Observation::begin(&service, &request, path, permission, kind);
+    let call = |request, deadline_ms| run(&service, method, request, &observation, deadline_ms);
+    observe(&observation, request, call).await
+}
+
+/// Runs a call, which gets the client's deadline in milliseconds, and reports its outcome.
+pub(super) async fn observe<F: Future<Output = Result<Response>> + Send>(
+    observation: &Observation<'_>,
+    request: Request,
+    call: impl FnOnce(Request, u64) -> F + Send,
+) -> Response {
     observation.span().set_text("rpc.system.name", "grpc");
     let deadline_ms = request
         .headers()
@@ -56,12 +79,7 @@ async fn respond(service: Service, request: Request) -> Result<Response, Infalli
         .and_then(|value| parse_timeout(value.to_str().ok()?))
         .unwrap_or(u64::MAX);
     let limit_ms = deadline_ms.min(observation.time_limit_ms());
-    let outcome = observation
-        .run(
-            limit_ms,
-            run(&service, method, request, &observation, deadline_ms),
-        )
-        .await;
+    let outcome = observation.run(limit_ms, call(request, deadline_ms)).await;
     let outcome = match outcome {
         Some(outcome) => outcome
             .flatten()
@@ -92,7 +110,7 @@ async fn respond(service: Service, request: Request) -> Result<Response, Infalli
         .headers_mut()
         .insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
     observation.end(http_status, response.headers_mut());
-    Ok(response)
+    response
 }
 
 /// Browsers always send `Origin` with a POST, so no web page can reach a server without keys through this port.
@@ -169,10 +187,7 @@ async fn run(
         reservation: None,
     };
     Ok(match handler(call).await? {
-        Reply::Whole(bytes) => response(stream::iter([
-            Frame::data(bytes),
-            Frame::trailers(status::success()),
-        ])),
+        Reply::Whole(bytes) => whole_response(bytes),
         Reply::Stream(messages) => {
             let stream = OpenStream {
                 messages,
@@ -185,6 +200,14 @@ async fn run(
             }))
         }
     })
+}
+
+/// The response with these framed messages.
+pub(super) fn whole_response(bytes: Bytes) -> Response {
+    response(stream::iter([
+        Frame::data(bytes),
+        Frame::trailers(status::success()),
+    ]))
 }
 
 fn response(frames: impl Stream<Item = Frame<Bytes>> + Send + 'static) -> Response {

@@ -143,7 +143,22 @@ impl Frames {
 
 /// Appends a message with its prefix. Errors: `TooLarge` above the 4 GiB that a prefix can announce.
 pub(super) fn append(frames: &mut Vec<u8>, message: &impl Message) -> Result<()> {
-    let n_bytes = message.encoded_len();
+    begin(frames, message.encoded_len())?;
+    message
+        .encode(frames)
+        .map_err(|error| Error::internal("cannot encode the response").with_source(error))
+}
+
+/// Frames an encoded message. Errors: as [`append`].
+#[cfg(feature = "qdrant")]
+pub(super) fn single(message: &[u8]) -> Result<Vec<u8>> {
+    let mut frames = Vec::new();
+    begin(&mut frames, message.len())?;
+    frames.extend_from_slice(message);
+    Ok(frames)
+}
+
+fn begin(frames: &mut Vec<u8>, n_bytes: usize) -> Result<()> {
     let length = u32::try_from(n_bytes).map_err(|_| {
         let message = format!(
             "the response has {n_bytes} bytes, which is too much for one message: use `StreamQuery`"
@@ -153,7 +168,5 @@ pub(super) fn append(frames: &mut Vec<u8>, message: &impl Message) -> Result<()>
     frames.reserve(PREFIX_BYTES + n_bytes);
     frames.push(0);
     frames.extend(length.to_be_bytes());
-    message
-        .encode(frames)
-        .map_err(|error| Error::internal("cannot encode the response").with_source(error))
+    Ok(())
 }

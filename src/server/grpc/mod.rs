@@ -10,6 +10,8 @@ mod health;
 mod json;
 mod methods;
 pub mod proto;
+#[cfg(feature = "qdrant")]
+pub mod qdrant;
 mod reflection;
 mod shape;
 mod status;

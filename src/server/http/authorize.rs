@@ -22,7 +22,7 @@ use crate::types::NamespaceName;
 
 /// Limits on discarding the body of a refused request: the time, and the size if the request has no valid key.
 const DISCARD_MS: u64 = 5_000;
-const ANONYMOUS_BYTES_MAX: u64 = 16 << 20;
+pub(super) const ANONYMOUS_BYTES_MAX: u64 = 16 << 20;
 
 /// The permission for a request. Unknown paths need a key too, so that unauthenticated clients cannot probe for routes.
 pub(super) fn permission_of(request: &Request) -> Permission {
@@ -82,7 +82,12 @@ pub(super) async fn authorize(
 /// Responds with an error after discarding up to `bytes_max` of the body.
 ///
 /// Most clients read the response only after sending the body. Without this they would see a broken connection instead.
-async fn refuse(error: Error, headers: &HeaderMap, body: Body, bytes_max: u64) -> Response {
+pub(super) async fn refuse(
+    error: Error,
+    headers: &HeaderMap,
+    body: Body,
+    bytes_max: u64,
+) -> Response {
     let discard_body = async {
         let (mut frames, mut n_bytes) = (body.into_data_stream(), 0);
         while let Some(frame) = frames.next().await {
@@ -139,7 +144,7 @@ async fn path_namespace(parts: &mut Parts) -> Result<NamespaceName> {
     )
 }
 
-fn describe_rate(headers: &mut HeaderMap, rate: &RateStatus) {
+pub(super) fn describe_rate(headers: &mut HeaderMap, rate: &RateStatus) {
     headers.insert(
         "ratelimit-limit",
         HeaderValue::from(rate.limit.ceil() as u64),

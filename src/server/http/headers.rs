@@ -33,3 +33,12 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = value.to_str().ok()?.trim().split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
+
+/// The key of a client of Qdrant: `api-key`, or else the bearer token. Some clients send an empty one for none.
+#[cfg(feature = "qdrant")]
+pub(crate) fn api_key(headers: &HeaderMap) -> Option<&str> {
+    let key = headers.get("api-key").and_then(|value| value.to_str().ok());
+    key.map(str::trim)
+        .filter(|key| !key.is_empty())
+        .or_else(|| bearer(headers))
+}

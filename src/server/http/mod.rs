@@ -32,6 +32,8 @@ mod paths;
 pub(crate) mod peers;
 mod permission;
 mod process;
+#[cfg(feature = "qdrant")]
+pub mod qdrant;
 mod region;
 mod routes;
 mod serve;
@@ -64,6 +66,8 @@ pub use tls::Tls;
 pub use error::status_code;
 
 // gRPC shares these steps of a request.
+#[cfg(all(feature = "grpc", feature = "qdrant"))]
+pub(crate) use self::headers::api_key;
 #[cfg(feature = "grpc")]
 pub(crate) use self::{
     body::byte_stream,
@@ -89,6 +93,12 @@ mod mcp {
 /// Minimum response size for compression; smaller ones already fit in a packet.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
 
+fn compression() -> CompressionLayer<impl Predicate> {
+    CompressionLayer::new()
+        .quality(CompressionLevel::Fastest)
+        .compress_when(SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::SSE))
+}
+
 /// Builds a service from its parts, and the router for it.
 pub fn router(app: App) -> Router {
     service_router(Service::new(app))
@@ -100,11 +110,7 @@ pub fn service_router(service: Service) -> Router {
     let state = AppState(service);
     // Combine the layers: each router layer adds a box that every request clones.
     let layers = ServiceBuilder::new()
-        .layer(
-            CompressionLayer::new()
-                .quality(CompressionLevel::Fastest)
-                .compress_when(SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::SSE)),
-        )
+        .layer(compression())
         .layer(from_fn_with_state(state.clone(), supervise::supervise))
         .layer(from_fn_with_state(state.clone(), authorize::authorize));
     let mut router = routes::router().layer(layers);

@@ -151,7 +151,7 @@ impl<'a> Observation<'a> {
     }
 
     /// Logs and counts the request, and adds its id to the headers of the response.
-    pub(crate) fn end(self, status: StatusCode, headers: &mut HeaderMap) {
+    pub(crate) fn end(&self, status: StatusCode, headers: &mut HeaderMap) {
         if let Ok(id) = HeaderValue::from_str(&self.request_id) {
             headers.insert(REQUEST_ID, id);
         }

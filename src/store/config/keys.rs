@@ -206,6 +206,8 @@ pub(super) const KEYS: &[Key] = keys![
     fleet.role,
     fleet.advertise_host,
     fleet.advertise_port,
+    qdrant.listen,
+    qdrant.grpc_listen,
 ];
 
 /// Finds a key by either of its dotted names.

@@ -10,6 +10,7 @@ mod fleet;
 mod keys;
 pub mod load;
 mod models;
+mod qdrant;
 pub mod sections;
 mod server;
 mod source;
@@ -27,6 +28,7 @@ pub use environment::Environment;
 pub use fleet::FleetSettings;
 pub use load::{add_default_model, from_options, load, resolve};
 pub use models::{ModelApi, ModelSettings, PoolingMode, cache_folder};
+pub use qdrant::QdrantSettings;
 pub use sections::{
     AUTO, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings, CompactionSettings,
     ComputeSettings, FlushSettings, GcSettings, LogSettings, MaintenanceSettings, MetricsSettings,
@@ -89,6 +91,8 @@ pub struct Settings {
     pub query: QuerySettings,
     /// The other servers of the bucket.
     pub fleet: FleetSettings,
+    /// Qdrant's API.
+    pub qdrant: QdrantSettings,
     /// Embedding and reranking models.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub models: Vec<ModelSettings>,

@@ -88,6 +88,8 @@ fn config_key_table_lists_every_field_of_the_settings() {
         *text = Some("t".to_owned());
     }
     settings.fleet.advertise_host = Some("h".to_owned());
+    settings.qdrant.listen = Some(settings.server.listen);
+    settings.qdrant.grpc_listen = Some(settings.server.listen);
     settings.remote.endpoint = Some("e".to_owned());
     settings.remote.region = Some("r".to_owned());
     settings.remote.access_key_id = Some("a".to_owned());

@@ -313,6 +313,18 @@ impl Value for Freshness {
 }
 
 /// An empty string means unset: Compose passes unset variables as empty strings.
+impl Value for Option<SocketAddr> {
+    const EXPECTED_FORM: &'static str =
+        "an address and a port, such as `127.0.0.1:6333`, or an empty text";
+
+    fn read(value: &RawValue) -> Option<Self> {
+        match value.text()? {
+            "" => Some(None),
+            _ => SocketAddr::read(value).map(Some),
+        }
+    }
+}
+
 impl Value for Option<String> {
     const EXPECTED_FORM: &'static str = String::EXPECTED_FORM;
     fn read(value: &RawValue) -> Option<Self> {
