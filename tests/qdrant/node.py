@@ -1,0 +1,58 @@
+"""A server with both of Qdrant's listeners."""
+
+import hashlib
+import json
+import re
+from http.client import HTTPConnection
+
+from processes import BINARY, Server, eventually
+from qdrant_client import QdrantClient
+
+OPERATOR_KEY = "operator-key"
+WITH_KEYS = f"--set=auth.key_digests=root:{hashlib.sha256(OPERATOR_KEY.encode()).hexdigest()}"
+LISTENERS = ["--set=qdrant.listen=127.0.0.1:0", "--set=qdrant.grpc_listen=127.0.0.1:0"]
+
+
+class Node(Server):
+    def __init__(self, processes, *flags):
+        super().__init__(processes.start([BINARY, "serve", "--listen=127.0.0.1:0", *LISTENERS, *flags]), OPERATOR_KEY)
+        self.port, self.grpc_port = (
+            int(eventually(lambda name=name: re.search(rf"Qdrant's {name} on \S+:(\d+)\n", self.log()))[1])
+            for name in ("REST", "gRPC")
+        )
+
+    def client(self, is_grpc, key=None):
+        return QdrantClient(
+            "127.0.0.1",
+            port=self.port,
+            grpc_port=self.grpc_port,
+            prefer_grpc=is_grpc,
+            https=False,
+            api_key=key,
+            timeout=60,
+            check_compatibility=False,
+        )
+
+    def send(self, method, path, body=None, **headers):
+        """Returns the status and the reply. Bytes are sent as they are."""
+        connection = HTTPConnection("127.0.0.1", self.port, timeout=60)
+        try:
+            data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+            connection.request(method, path, data, {"content-type": "application/json", "api-key": self.key} | headers)
+            reply = connection.getresponse()
+            return reply.status, json.loads(reply.read())
+        finally:
+            connection.close()
+
+    def call(self, method, path, body=None):
+        """Returns the result of a call below the collection `books`."""
+        status, reply = self.send(method, f"/collections/books{path}", body)
+        assert status == 200, (reply, body)
+        return reply["result"]
+
+    def new_key(self, name, role, namespaces="*", **more):
+        return self.post("/v1/admin/keys", dict(name=name, role=role, namespaces=namespaces, **more))["key"]
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
