@@ -337,4 +337,4 @@ def test_dict_that_changes_while_it_is_read_raises_an_ordinary_exception(ns, cap
 def test_json_keeps_the_types_of_its_values(ns):
     value = {"a": [1, 2.5], "b": None, "c": {}, "d": [{"e": "1"}, True]}
     ns.write(upsert_rows=[{"id": 1, "x": value}, {"id": 2, "x": {"a": "text"}}], schema={"x": "json"})
-    assert repr(stored(ns)) == repr(("json", [value, {"a": "text"}]))
+    assert repr([row["x"] for row in ns.query(**EVERYTHING).rows]) == repr([value, {"a": "text"}])

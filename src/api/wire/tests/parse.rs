@@ -285,7 +285,7 @@ fn malformed_or_unsupported_schema_is_refused() {
             (r#"{"a":"[][2]f16"}"#, 400, "not supported"),
             (r#"{"a":"[2]f64"}"#, 422, "unknown type"),
             (r#"{"a":"[]bytes"}"#, 422, "unknown type"),
-            (r#"{"a":"{}f32"}"#, 422, "unknown type"),
+            (r#"{"a":"{}f64"}"#, 422, "unknown type"),
             (
                 r#"{"a":{"type":"bytes","filterable":true}}"#,
                 400,
