@@ -45,6 +45,13 @@ async fn any_value_returns_as_sent_and_is_filtered_and_sorted_by_path() {
         for (filters, ids) in [
             (json!(["meta.n", "Eq", 1]), vec![1, 2]),
             (json!(["meta.n", "Eq", "1"]), vec![3]),
+            (json!(["meta.text", "Glob", "The*fox"]), vec![1]),
+            (json!(["meta.text", "Glob", "The*hen"]), vec![]),
+            (
+                json!(["meta.tags", "NotIGlob", "B"]),
+                vec![2, 3, 4, 5, 6, 99],
+            ),
+            (json!(["meta.n", "Regex", "[0-9]"]), vec![3]),
             (json!(["meta.n", "In", [true]]), vec![4]),
             (json!(["meta.n", "Gt", 2]), vec![4]),
             (json!(["meta.n", "Eq", null]), vec![5, 6, 99]),
@@ -186,7 +193,8 @@ async fn invalid_declarations_values_and_filters_are_refused() {
         rig.refused("POST", WRITE, body, 400, cause).await;
     }
     for (filters, cause) in [
-        (json!(["meta.n", "Glob", "*"]), "string attribute"),
+        (json!(["meta.n", "Glob", 1]), "string attribute"),
+        (json!(["meta.n", "Regex", "("]), "invalid pattern"),
         (json!(["meta..n", "Eq", 1]), "invalid path"),
     ] {
         rig.refused(
@@ -211,4 +219,49 @@ async fn invalid_declarations_values_and_filters_are_refused() {
         status >= 400 && answer.to_string().contains("format_level"),
         "{answer}"
     );
+}
+
+#[tokio::test]
+async fn search_box_finds_words_anywhere_and_tests_paths() {
+    let mut rig = rig_with(values()).await;
+    rig.in_every_place(async |rig| {
+        for (text, ids) in [
+            ("FOX", vec![1]),
+            ("red only text", vec![5, 1]),
+            ("\"fox red\"", vec![]),
+            ("\"red fox\" onl*", vec![1, 5]),
+            ("+a -fox", vec![2, 5]),
+            ("9007199254740993", vec![3]),
+            ("tags", vec![]),
+            ("meta.text:Red", vec![1]),
+            ("a meta.n:1", vec![1, 2]),
+            ("meta.n:1", vec![1, 2, 3]),
+            ("meta.n:2", vec![]),
+            ("meta.n:yes", vec![4]),
+            ("meta.large:9007199254740992", vec![]),
+            ("meta.n:>2", vec![4]),
+            ("meta.n:[3 TO 6]", vec![]),
+            ("meta.at:2024-05", vec![1, 4]),
+            ("meta.at:>=2024-05-02", vec![]),
+            ("meta.tags:>a", vec![1]),
+            ("meta.tags:*", vec![1, 2]),
+            ("meta.tags: IN [b c]", vec![1]),
+        ] {
+            let (status, answer) = rig
+                .call("POST", QUERY, json!({"search": text, "limit": 9}))
+                .await;
+            assert_eq!(
+                (status, &answer["search"]["warnings"]),
+                (200, &json!([])),
+                "{text}: {answer}"
+            );
+            let rows = answer["rows"].as_array().expect("rows").iter();
+            assert_eq!(
+                Value::from_iter(rows.map(|row| row["id"].clone())),
+                json!(ids),
+                "{text}: {answer}"
+            );
+        }
+    })
+    .await;
 }

@@ -277,3 +277,14 @@ test("chunks are listed under their files, three of each, with their places and 
   assert.deepEqual(await texts(page, ".chunk mark"), ["sea", "sea", "sea", "sea"]);
   await audit(page, "chunks");
 });
+
+test("the words of JSON are searched if no text is", async (t) => {
+  const server = await serve(t);
+  const rows = ["A calm sea", "A storm at sea", "The desert"].map((text, id) => ({ id, payload: { page: { text } } }));
+  await call(server, "POST", "/v2/namespaces/points", { schema: { payload: "json" }, upsert_rows: rows });
+  const page = await visit(t, server, "/console#/search?ns=points");
+  await page.keyboard.type("sea stor");
+  await settled(page);
+  assert.deepEqual(await hitIds(page), ["1", "0"]);
+  assert.deepEqual(await alerts(page), []);
+});

@@ -64,6 +64,7 @@ impl TextIndex {
                 min_chars: params.optional("min_token_len", Field::count)?.unwrap_or(0),
                 max_chars: params.optional("max_token_len", Field::count)?,
                 stop_words: stop_words.into_iter().collect(),
+                looks_inside: false,
             },
             is_multilingual: tokenizer == Some("multilingual"),
         })

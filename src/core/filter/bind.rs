@@ -513,13 +513,7 @@ impl<'a> Leaf<'a> {
         let RawValue::String(source) = value else {
             return Err(self.mismatch("string", &format_operand(value)));
         };
-        let (syntax, negated) = match op {
-            PatternOp::Regex => (Syntax::Regex, false),
-            PatternOp::Glob => (Syntax::Glob { fold_case: false }, false),
-            PatternOp::NotGlob => (Syntax::Glob { fold_case: false }, true),
-            PatternOp::IGlob => (Syntax::Glob { fold_case: true }, false),
-            PatternOp::NotIGlob => (Syntax::Glob { fold_case: true }, true),
-        };
+        let (syntax, negated) = Syntax::of(op);
         let bound = self.matches(source, syntax)?;
         Ok(if negated { not(bound) } else { bound })
     }

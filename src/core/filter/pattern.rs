@@ -8,7 +8,7 @@ use super::fuzzy::FuzzyMatcher;
 use super::glob;
 use crate::error::cancellation::checkpoint;
 use crate::text::Analyzer;
-use crate::types::filter::TermRange;
+use crate::types::filter::{PatternOp, TermRange};
 use crate::types::tokens::Derivation;
 use crate::types::{Analysis, limits};
 
@@ -29,6 +29,19 @@ pub enum Syntax {
         /// Whether matching is case-insensitive.
         fold_case: bool,
     },
+}
+
+impl Syntax {
+    /// The language of an operator, and whether the operator negates the match.
+    pub(super) fn of(op: PatternOp) -> (Self, bool) {
+        match op {
+            PatternOp::Regex => (Self::Regex, false),
+            PatternOp::Glob => (Self::Glob { fold_case: false }, false),
+            PatternOp::NotGlob => (Self::Glob { fold_case: false }, true),
+            PatternOp::IGlob => (Self::Glob { fold_case: true }, false),
+            PatternOp::NotIGlob => (Self::Glob { fold_case: true }, true),
+        }
+    }
 }
 
 #[derive(Debug)]

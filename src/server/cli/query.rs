@@ -78,7 +78,9 @@ pub(super) fn query(args: &QueryArgs) -> Result<()> {
 /// Errors: `InvalidRequest` if there is nothing to search.
 pub(super) fn search_options(name: &NamespaceName, schema: &Value) -> Result<Value> {
     let has = |option: &str| attributes(schema).any(|(_, options)| !options[option].is_null());
-    match (has("embed"), has("full_text_search")) {
+    let has_json = attributes(schema)
+        .any(|(_, options)| options["type"] == "json" && options["filterable"] == true);
+    match (has("embed"), has("full_text_search") || has_json) {
         (true, _) => Ok(json!({"syntax": false, "semantic": true})),
         (false, true) => Ok(json!({"syntax": false})),
         (false, false) => Err(Error::invalid(format!(

@@ -80,9 +80,10 @@ pub(super) async fn describe_namespace(
     let attributes = schema
         .type_names()
         .filter(|(name, ..)| !name.starts_with('$'));
+    let searched = schema.searched_attributes();
     let attributes = attributes.map(|(name, attribute, kind)| {
         let is_filterable = attribute.filterable || schema.get(&terms_name(name)).is_some();
-        json!({"name": name, "type": kind, "searchable": attribute.full_text.is_some(), "filterable": is_filterable})
+        json!({"name": name, "type": kind, "searchable": searched.contains(&name), "filterable": is_filterable})
     });
     let id_type = description.schema.id_kind.map(IdKind::name);
     let result = json!({"document_count": description.rows, "id_type": id_type, "attributes": attributes.collect::<Json>()});
@@ -150,7 +151,8 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
     let semantic = arguments.semantic.map_or(Json::Bool(true), Json::from);
     let may_use_meaning = arguments.query.is_some() && sort_by.is_none() && schema.has_embeddings();
     let uses_meaning = may_use_meaning && arguments.semantic != Some(0.0);
-    let lacks_words = arguments.query.is_some() && !uses_meaning && !has_searchable(&schema);
+    let lacks_words =
+        arguments.query.is_some() && !uses_meaning && schema.searched_attributes().is_empty();
     let chunk_text = chunk_text(&schema).filter(|_| arguments.query.is_some() && sort_by.is_none());
     let search = match arguments.query {
         Some(query) if may_use_meaning => json!({"query": query, "semantic": semantic}),
@@ -263,11 +265,6 @@ fn nearest_to_rows(schema: &NamespaceSchema, ids: &[Id]) -> Result<Json> {
     })?;
     let ids: Json = ids.iter().map(|id| id.to_json(schema.id_kind)).collect();
     Ok(json!([attribute, "ANN", ["Rows", ids]]))
-}
-
-fn has_searchable(schema: &NamespaceSchema) -> bool {
-    let mut attributes = schema.attributes.values();
-    attributes.any(|attribute| attribute.full_text.is_some())
 }
 
 /// A document id.

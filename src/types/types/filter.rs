@@ -207,6 +207,8 @@ pub struct WordRules {
     pub max_chars: Option<usize>,
     /// Words that are left out, except as prefixes.
     pub stop_words: BTreeSet<String>,
+    /// Whether numbers count as texts, and so does every value within an object or a list.
+    pub looks_inside: bool,
 }
 
 impl Filter {

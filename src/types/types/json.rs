@@ -8,6 +8,7 @@ use std::ops::{Bound, RangeInclusive};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use super::NamespaceSchema;
 use super::document::RawValue;
 use crate::error::{Error, Result};
 
@@ -21,6 +22,20 @@ pub const DEPTH_MAX: usize = 100;
 /// The name of the attribute with the terms of another.
 pub fn terms_name(attribute: &str) -> String {
     format!("{attribute}{TERMS_SUFFIX}")
+}
+
+impl NamespaceSchema {
+    /// The attributes in which a search box looks for words: those with full-text search, or if no text is indexed or embedded, the
+    /// filterable JSON.
+    pub fn searched_attributes(&self) -> Vec<&str> {
+        let has_index = self.has_embeddings()
+            || (self.attributes.values()).any(|attribute| attribute.full_text.is_some());
+        let searched = self.attributes.iter().filter(|(name, attribute)| {
+            attribute.full_text.is_some()
+                || !has_index && self.nesting.is_json(name) && self.get(&terms_name(name)).is_some()
+        });
+        searched.map(|(name, _)| name.as_str()).collect()
+    }
 }
 
 /// A step of a path.

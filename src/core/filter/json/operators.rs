@@ -8,6 +8,7 @@ use super::terms::lower;
 use super::test::PathTest;
 use crate::error::{Error, Result};
 use crate::filter::BoundFilter;
+use crate::filter::pattern::{Pattern, Syntax};
 use crate::rows::{json, raw};
 use crate::types::document::RawValue;
 use crate::types::filter::{CompareOp, Filter, JsonTest, ListOp};
@@ -109,8 +110,24 @@ impl Place {
                 last_as_prefix: false,
                 ..
             } => self.test(JsonTest::Words(*op, text.to_string(), Box::default())),
+            Filter::Pattern {
+                op,
+                value: RawValue::String(source),
+                ..
+            } => {
+                let (syntax, is_negated) = Syntax::of(*op);
+                let pattern = Pattern::compile(source, syntax).map_err(|reason| {
+                    Error::invalid(format!("invalid pattern of {}: {reason}", op.name()))
+                })?;
+                let filter = lower(
+                    PathTest::of_pattern(self.path, pattern)?,
+                    self.attr,
+                    self.terms_attr,
+                );
+                Ok(if is_negated { not(filter) } else { filter })
+            }
             _ => Err(Error::invalid(
-                "JSON takes comparisons, lists, the words of a text and regions: for patterns and prefixes, use a string attribute",
+                "JSON takes comparisons, lists, regions, and the words or the pattern of a text: for anything else, use a string attribute",
             )),
         }
     }

@@ -37,13 +37,16 @@ enum Candidates {
 /// Binds a test to an attribute and its terms.
 pub(super) fn lower(test: PathTest, attr: AttrId, terms_attr: AttrId) -> BoundFilter {
     let candidates = candidates(&test, &JsonPath::default(), terms_attr);
+    let has_pattern = test.pattern.is_some();
     let test = BoundFilter::Json {
         attr,
         test: Arc::new(test),
     };
     match candidates {
-        Some(Candidates::Exact(filter)) => filter,
-        Some(Candidates::Superset(filter)) => BoundFilter::And(vec![filter, test]),
+        Some(Candidates::Exact(filter)) if !has_pattern => filter,
+        Some(Candidates::Exact(filter) | Candidates::Superset(filter)) => {
+            BoundFilter::And(vec![filter, test])
+        }
         None => test,
     }
 }

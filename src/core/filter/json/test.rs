@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeBounds;
+use std::sync::Arc;
 
 use serde_json::Value as Json;
 
 use crate::error::{Error, Result};
+use crate::filter::pattern::Pattern;
 use crate::rows::json::{microseconds, term_of};
 use crate::types::document::RawValue;
 use crate::types::filter::{Filter, JsonTest, TokenOp, WordRules};
@@ -22,6 +24,8 @@ pub struct PathTest {
     operands: BTreeSet<String>,
     words: Vec<String>,
     pub(super) inner: Option<Box<Condition>>,
+    /// A further demand on the text that has the prefix.
+    pub(super) pattern: Option<Arc<Pattern>>,
 }
 
 /// The filter of [`JsonTest::Element`].
@@ -117,6 +121,16 @@ impl PathTest {
             operands,
             words: query_words,
             inner,
+            pattern: None,
+        })
+    }
+
+    /// Tests for a text that matches a pattern.
+    pub(super) fn of_pattern(path: JsonPath, pattern: Pattern) -> Result<Self> {
+        let test = Self::new(path, JsonTest::Prefix(pattern.prefix().to_owned()))?;
+        Ok(Self {
+            pattern: Some(Arc::new(pattern)),
+            ..test
         })
     }
 
@@ -161,7 +175,18 @@ impl PathTest {
                 microseconds(text).is_some_and(|time| range.contains(&order_bits::of_int(time)))
             }
             (JsonTest::Texts(range), Json::String(text)) => range.contains(text),
-            (JsonTest::Prefix(prefix), Json::String(text)) => text.starts_with(prefix),
+            (JsonTest::Prefix(prefix), Json::String(text)) => {
+                text.starts_with(prefix) && self.pattern.iter().all(|pattern| pattern.matches(text))
+            }
+            (JsonTest::Words(.., rules), Json::Object(entries)) if rules.looks_inside => {
+                entries.values().any(|inner| self.passes(inner))
+            }
+            (JsonTest::Words(.., rules), Json::Array(items)) if rules.looks_inside => {
+                items.iter().any(|inner| self.passes(inner))
+            }
+            (JsonTest::Words(.., rules), Json::Number(number)) if rules.looks_inside => {
+                self.passes(&number.to_string().into())
+            }
             (JsonTest::Words(op, _, rules), Json::String(text)) if !self.words.is_empty() => {
                 let own_words = words(text, rules, false);
                 if *op == TokenOp::Sequence {

@@ -210,6 +210,7 @@ impl fmt::Display for Clause {
                 (Some(slop), terms) => write!(f, "{attribute}:\"{terms}\"~{slop}"),
             },
             Self::Condition { label, .. } => f.write_str(label),
+            Self::Boost(weight, clause) if *weight == 1.0 => clause.fmt(f),
             Self::Boost(weight, clause) if matches!(**clause, Self::Boost(..)) => {
                 write!(f, "({clause})^{weight}")
             }

@@ -141,7 +141,7 @@ impl<'a> Column<'a> {
 }
 
 /// The first and last millisecond of a year, a month or a day in UTC, or of an ISO 8601 time.
-fn period(text: &str) -> Option<(Timestamp, Timestamp)> {
+pub(super) fn period(text: &str) -> Option<(Timestamp, Timestamp)> {
     let end_of_day = |day: Timestamp| Timestamp(day.0 + DAY_MS - 1);
     let day = |rest: &str| raw::datetime(&format!("{text}{rest}"));
     match text.len() {

@@ -8,6 +8,7 @@ mod clause;
 mod condition;
 mod leaf;
 mod lower;
+mod path;
 mod resolve;
 pub mod semantic;
 pub mod synonyms;

@@ -13,6 +13,7 @@ use super::condition::Column;
 use super::leaf::{
     Literal, bound, equality_attribute, format_range, is_unqualified, leaf_field, plain_word,
 };
+use super::path::Place;
 use super::tiers::{PlainWord, tiers};
 use super::typos::{Correction, Word};
 use super::variants::{Compound, TypedWord};
@@ -161,23 +162,19 @@ fn default_fields(search: &SearchBox, schema: &NamespaceSchema) -> Result<Vec<Se
             search.fields.len()
         )));
     }
-    if let Some(unknown) = search
-        .fields
-        .iter()
-        .find(|field| field.attribute != "id" && schema.get(&field.attribute).is_none())
-    {
+    let is_known = |name: &str| {
+        name == "id" || schema.get(name).is_some() || Place::find(name, schema).is_some()
+    };
+    if let Some(unknown) = (search.fields.iter()).find(|field| !is_known(&field.attribute)) {
         return Err(not_found(&unknown.attribute).within("`search.fields`"));
     }
     if !search.fields.is_empty() {
         return Ok(search.fields.clone());
     }
-    let texts = schema
-        .attributes
-        .iter()
-        .filter(|(_, attribute)| attribute.full_text.is_some());
-    Ok(texts
-        .map(|(name, _)| SearchField {
-            attribute: name.clone(),
+    let names = schema.searched_attributes().into_iter();
+    Ok(names
+        .map(|name| SearchField {
+            attribute: name.to_owned(),
             weight: 1.0,
         })
         .collect())
@@ -419,6 +416,7 @@ impl Resolver<'_> {
         let lowercase_name = typed.to_lowercase();
         names()
             .find(|name| *name == typed)
+            .or_else(|| Place::find(typed, self.schema).map(|_| typed))
             .or_else(|| names().find(|name| name.to_lowercase() == lowercase_name))
             .map(str::to_owned)
     }
@@ -440,8 +438,11 @@ impl Resolver<'_> {
                 return None;
             }
             self.spend_budget(PASS_COST)?;
-            let filter = Column::find(&attribute, self.schema)
-                .and_then(|column| column.equals(literal.text, literal.is_prefix));
+            let filter = match Place::find(&attribute, self.schema) {
+                Some(place) => Some(place.equals(literal)),
+                None => Column::find(&attribute, self.schema)
+                    .and_then(|column| column.equals(literal.text, literal.is_prefix)),
+            };
             return Some(self.condition(&attribute, literal.label(&attribute), filter));
         }
         let weight = self
@@ -453,12 +454,15 @@ impl Resolver<'_> {
     }
 
     fn exists(&mut self, name: &str) -> Clause {
+        let is_json = Place::find(name, self.schema).is_some();
         let nested_names = self.schema.attributes.keys().filter(|other| {
-            self.schema.nesting.covers(name, other) && self.schema.nesting.get(other).is_none()
+            !is_json
+                && self.schema.nesting.covers(name, other)
+                && self.schema.nesting.get(other).is_none()
         });
         let names: Vec<&str> = nested_names
             .map(String::as_str)
-            .chain((name == "id").then_some(name))
+            .chain((name == "id" || is_json).then_some(name))
             .collect();
         let presence_filters = names.into_iter().map(|name| Filter::Present {
             attribute: name.to_owned(),
@@ -491,7 +495,12 @@ impl Resolver<'_> {
                     range: (range.0.map(term), range.1.map(term)),
                 })
             }
-            None => Column::find(name, self.schema).and_then(|column| column.range_filter(&range)),
+            None => match Place::find(name, self.schema) {
+                Some(place) => Some(place.range(&range)),
+                None => {
+                    Column::find(name, self.schema).and_then(|column| column.range_filter(&range))
+                }
+            },
         };
         Some(self.condition(name, label, filter))
     }

@@ -7,6 +7,7 @@ use crate::query::request::SearchField;
 use crate::query::search::clause::Clause;
 use crate::query::search::condition::Column;
 use crate::query::search::leaf::Literal;
+use crate::query::search::path::Place;
 use crate::query::search::typos::Word;
 use crate::query::search::variants::{Compound, TypedWord, WRITTEN_FORM_WEIGHT};
 use crate::text::{QueryTokens, analyze_query, is_stop_word, is_unspaced};
@@ -40,14 +41,18 @@ impl Resolver<'_> {
         }
         let (mut clauses, mut analyses) = (Vec::new(), Vec::new());
         for SearchField { attribute, weight } in fields {
+            let place = Place::find(attribute, self.schema);
             let clause = match self.analysis(attribute) {
                 Some(analysis) => {
                     analyses.push((attribute.clone(), analysis.as_written()));
                     self.forms(attribute, &analysis, literal, context)
                 }
                 None => self.spend_budget(PASS_COST).map(|()| {
-                    let filter = Column::find(attribute, self.schema)
-                        .and_then(|column| column.equals(literal.text, literal.is_prefix));
+                    let filter = match place {
+                        Some(place) => Some(place.words(literal)),
+                        None => Column::find(attribute, self.schema)
+                            .and_then(|column| column.equals(literal.text, literal.is_prefix)),
+                    };
                     let filter = filter.filter(|filter| filter::bind(filter, self.schema).is_ok());
                     filter.map_or_else(Clause::match_none, |filter| Clause::Condition {
                         label: literal.label(attribute),
@@ -55,7 +60,11 @@ impl Resolver<'_> {
                     })
                 }),
             };
-            clauses.extend(clause.map(|clause| clause.boosted(*weight)));
+            clauses.extend(clause.map(|clause| match place {
+                // Even a weight of 1 makes it count, so that rows with more of the words come first.
+                Some(_) => Clause::Boost(*weight, Box::new(clause)),
+                None => clause.boosted(*weight),
+            }));
         }
         let compounds = std::mem::take(&mut self.compounds);
         if literal.slop.is_none() && !context.is_negated && !clauses.is_empty() {

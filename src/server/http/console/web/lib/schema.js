@@ -24,13 +24,15 @@ export const isNumeric = ({ type }) => ["int", "uint", "float", "datetime"].incl
 export const isFilterable = ({ type, filterable }) => filterable === true && !["[]unknown", "json"].includes(type);
 
 /**
- * Lists the attributes that the search box covers: those with a text index, or else plain strings.
+ * Lists the attributes that the search box covers: those with a text index, or else plain strings, or else JSON.
  * @param {Namespace} namespace
  */
 export function searchedAttributes(namespace) {
   const attributes = shownAttributes(namespace);
   const indexed = attributes.filter((attribute) => attribute.full_text_search);
-  return indexed.length > 0 ? indexed : attributes.filter(isFilterable).filter(isString).slice(0, SEARCHED_MAX);
+  const strings = attributes.filter(isFilterable).filter(isString).slice(0, SEARCHED_MAX);
+  const json = attributes.filter(({ type, filterable }) => type === "json" && filterable);
+  return [indexed, strings].find((some) => some.length > 0) ?? json;
 }
 
 /**

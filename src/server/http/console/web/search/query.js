@@ -33,11 +33,14 @@ export function scoredAttributes(namespace, { text }) {
 }
 
 /**
- * Builds the `search` of a query; `undefined` without text or without a text index.
+ * Builds the `search` of a query; `undefined` without text, or if only plain strings are searched.
  * @param {Namespace} namespace @param {SearchState} state
  */
 function searchOf(namespace, state) {
-  return scoredAttributes(namespace, state).length > 0 ? { query: state.text, last_as_prefix: true } : undefined;
+  const hasWords = searchedAttributes(namespace).some(
+    ({ type, full_text_search }) => full_text_search || type === "json",
+  );
+  return hasWords && state.text.trim() ? { query: state.text, last_as_prefix: true } : undefined;
 }
 
 /**
@@ -78,7 +81,7 @@ export function filtersOf(namespace, state, except) {
     attribute.name === except ? [] : choiceFilters(attribute, state.choices.get(attribute.name) ?? {}),
   );
   if (state.like) filters.push(["id", "NotEq", state.like.row.id]);
-  if (scoredAttributes(namespace, state).length > 0 || isSemantic(namespace, state)) return filters;
+  if (searchOf(namespace, state) || isSemantic(namespace, state)) return filters;
   for (const word of wordsOf(state.text).slice(0, PATTERN_WORDS_MAX)) {
     const anywhere = combine(
       "Or",
