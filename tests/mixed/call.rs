@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::embeddings::TARGETS;
+use super::objects;
 
 /// The attribute that holds a document's expiry, in Unix seconds.
 pub(super) const EXPIRES_AT: &str = "$expires_at";
@@ -342,7 +343,8 @@ fn embedding_request(name: &str, target: &str, change: EmbeddingChange) -> Reque
 fn json_of(name: &str, value: Option<i64>) -> (String, Value) {
     let value = match value {
         Some(number) if name == TEXT => json!(format!("t{number}")),
-        _ => json!(value),
+        Some(number) => objects::encode(name, number).unwrap_or(json!(number)),
+        None => Value::Null,
     };
     (name.to_owned(), value)
 }
@@ -409,7 +411,11 @@ fn rows_body(edits: &[(u64, Edit)], has_vectors: bool) -> Value {
         };
         body.entry(field).or_default().push(item);
     }
-    with_metric(json!(body), edits, has_vectors)
+    let mut body = json!(body);
+    if let Some(schema) = objects::schema(edits) {
+        body["schema"] = schema;
+    }
+    with_metric(body, edits, has_vectors)
 }
 
 fn batch_body(edits: &[(u64, Edit)], has_vectors: bool) -> Value {

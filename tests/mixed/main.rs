@@ -19,6 +19,7 @@ mod feeds;
 mod judge;
 mod loads;
 mod model;
+mod objects;
 mod observe;
 mod ranking;
 mod round;
@@ -66,7 +67,9 @@ const ROUND_MS: u64 = 1_200_000;
 const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 53] = [
+const EVENTS: [&str; 55] = [
+    "JSON filtered",
+    "sparse vectors searched",
     "embedding added",
     "embedding ended",
     "backfill paused or resumed",
@@ -205,6 +208,7 @@ fn simulate(seed: u64, keep_trace: bool) -> Outcome {
             has_vectors: seed % 4 == 3,
             has_texts: matches!(seed % 8, 0 | 1 | 7),
             has_large_runs: seed % 5 == 2,
+            has_objects: seed % 7 < 3,
         };
         world.note(format_args!("{options:?} {features:?}"));
         let provider = Arc::new(Provider {

@@ -91,6 +91,7 @@ pub(super) fn parse_row(row: &Value) -> (u64, Fields) {
     for name in ["a", "b", "c"] {
         fields.extend(row[name].as_f64().map(|value| (name, value as i64)));
     }
+    super::objects::decode(row, &mut fields);
     if let Some(text) = row[TEXT].as_str() {
         fields.insert(TEXT, text[1..].parse().expect("a letter and a number"));
     }
@@ -157,6 +158,7 @@ impl Simulation {
             if self.features.has_vectors && !documents.is_empty() {
                 self.search(server, name, &documents).await?;
             }
+            self.search_objects(server, name, &documents).await?;
             let has_dropped = !get("schema").await?[DROPPED].is_null();
             found
                 .namespaces

@@ -33,6 +33,8 @@ pub(super) struct Features {
     pub(super) has_texts: bool,
     /// Whether the later batches of a bulk load share a segment.
     pub(super) has_large_runs: bool,
+    /// Whether documents have JSON and sparse vectors.
+    pub(super) has_objects: bool,
 }
 
 #[derive(Debug, Clone)]

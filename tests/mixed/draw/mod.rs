@@ -267,7 +267,10 @@ impl Draw<'_> {
         }
     }
 
-    fn call(&mut self, name: &str, action: Action) -> Call {
+    fn call(&mut self, name: &str, mut action: Action) -> Call {
+        if self.workload.features.has_objects {
+            super::objects::add_to(&mut action);
+        }
         self.workload.n_calls += 1;
         Call {
             number: self.workload.n_calls,
