@@ -14,6 +14,7 @@ from elacsym.haystack import (
     ElacsymEmbeddingRetriever,
     ElacsymHybridRetriever,
 )
+from elacsym.haystack._documents import to_entry
 from haystack import Document, Pipeline
 from haystack.core.errors import SerializationError
 from haystack.dataclasses import ByteStream, SparseEmbedding
@@ -208,18 +209,55 @@ def test_fields_outside_meta_are_compared_or_refused(embedded):
 
 
 def test_metadata_beyond_the_index_is_kept_and_not_filtered(embedded):
-    keys = {f"key{number}": number for number in range(1100)}
+    keys = {f"key{number}": number for number in range(4200)}
     documents = [Document(id="map", meta={"map": keys}), Document(id="wide", meta=keys)]
     embedded.write_documents(documents)
     assert embedded.filter_documents() == documents
-    assert ids(embedded.filter_documents(where("meta.key5", "==", 5))) == ["wide"]
-    for field in "meta.map.key5", "meta.key1099":
+    assert ids(embedded.filter_documents(where("meta.key4000", "==", 4000))) == ["wide"]
+    assert len(embedded._collection.schema()) < 20
+    for field in "meta.map.key5", "meta.key4199":
         with pytest.raises(FilterError):
             embedded.filter_documents(where(field, "!=", 5))
 
 
+def write_with_columns(store, documents):
+    """Writes rows as the store did before format level 13."""
+    collection = store._collection
+    types = {"text": "string", "number": "float", "clock": "int", "instant": "int", "digest": "string"}
+    schema = {name: options for name, options in collection._fixed_schema.items() if name not in ("keys", "unindexed")}
+    schema["columns"], rows = "[]string", []
+    for document in documents:
+        row = collection._to_row(to_entry(document, True), {})
+        keys = row.pop("keys")
+        del row["unindexed"]
+        schema |= {key: types[key.partition(":")[0]] for key in keys}
+        times = {key: int(value[1:]) - 2**63 for key, value in keys.items() if schema[key] == "int"}
+        rows.append(row | keys | times | {"columns": list(keys)})
+    collection.connection.write(upsert_rows=rows, schema=schema)
+
+
+def test_rows_with_a_column_for_each_key_are_filtered_and_updated_beside_newer_ones(store):
+    metas = [{"year": 1950, "at": "2020-01-01T00:00:00Z"}, {"year": 1990, "by": {"name": "Ann"}}, {}]
+    documents = [Document(id=f"{age}{n}", meta=meta) for age in ("a", "b") for n, meta in enumerate(metas)]
+    filters = [where("meta.year", operator, 1960) for operator in ("<", ">=", "!=")]
+    filters += [where("meta.at", "<", "2021-01-01"), where("meta.by.name", "in", ["Ann"]), where("meta.new", "!=", 1)]
+
+    def check(documents):
+        assert store.filter_documents() == documents
+        for one in filters:
+            expected = [document for document in documents if document_matches_filter(one, document)]
+            assert store.filter_documents(one) == expected, one
+
+    write_with_columns(store, documents[:3])
+    check(documents[:3])
+    assert store.update_by_filter(where("meta.year", "==", 1990), {"year": 1900}) == 1
+    documents[1] = Document(id="a1", meta=metas[1] | {"year": 1900})
+    store.write_documents(documents[3:])
+    check(documents)
+
+
 def test_document_newer_than_the_schema_is_not_deleted_by_a_negation(embedded, monkeypatch):
-    embedded.write_documents([Document(id="old")])
+    write_with_columns(embedded, [Document(id="old")])
     schema = embedded._collection.schema()
     embedded.write_documents([Document(id="new", meta={"keep": "yes"})])
     monkeypatch.setattr(embedded._collection, "schema", lambda: schema)

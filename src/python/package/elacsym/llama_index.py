@@ -28,7 +28,7 @@ __all__ = ["ElacsymVectorStore"]
 
 PAYLOAD = "node"
 SOURCE = "source"
-LAYOUT = Layout(PAYLOAD, {SOURCE: {"type": "string"}}, Indexer(has_items=True, has_substrings=True))
+LAYOUT = Layout(PAYLOAD, {SOURCE: {"type": "string"}}, Indexer(has_items=True))
 
 NODE_CLASSES: dict[str, type[BaseNode]] = {
     node_class.class_name(): node_class

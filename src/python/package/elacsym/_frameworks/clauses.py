@@ -1,11 +1,11 @@
-"""Filters with three outcomes: a row matches, does not match, or cannot be judged from its columns."""
+"""Filters with three outcomes: a row matches, does not match, or cannot be judged from its keys."""
 
 import dataclasses
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Literal
 
 Predicate = bool | tuple[Any, ...]
-"""A filter of the API or a constant. Each comparison in it is false for a row that lacks the attribute."""
+"""A filter in the form of the API's, or a constant. Each comparison in it is false for a row that lacks the value."""
 
 
 class UnsupportedFilter(ValueError):
@@ -43,24 +43,15 @@ def one_of(attribute: str, values: Iterable[object]) -> Predicate:
     return (attribute, "In", distinct) if distinct else False
 
 
-def compare(attribute: str, operator: str, value: object) -> Predicate:
-    # The API takes a missing value for the smallest one.
-    return all_of(exists(attribute) if operator in ("Lt", "Lte") else True, (attribute, operator, value))
-
-
-def bind(predicate: Predicate, attributes: Container[str], unknown: set[str]) -> Predicate:
-    """Removes comparisons of attributes that no row has had, which the API refuses, and adds those to `unknown`."""
+def replace_leaves(predicate: Predicate, replace: Callable[[str, str, Any], Predicate]) -> Predicate:
     if isinstance(predicate, bool):
         return predicate
     if len(predicate) == 3:
-        if predicate[0] == "id" or predicate[0] in attributes:
-            return predicate
-        unknown.add(predicate[0])
-        return False
+        return replace(*predicate)
     operator, operands = predicate
     if operator == "Not":
-        return negate(bind(operands, attributes, unknown))
-    return combine(operator, [bind(operand, attributes, unknown) for operand in operands])
+        return negate(replace_leaves(operands, replace))
+    return combine(operator, [replace_leaves(operand, replace) for operand in operands])
 
 
 @dataclasses.dataclass(frozen=True)

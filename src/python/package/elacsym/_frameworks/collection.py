@@ -6,9 +6,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from .._errors import APIStatusError, NotFoundError
-from .clauses import EVERYTHING, Clause, Predicate, UnsupportedFilter, all_of, bind, negate, one_of
+from .clauses import EVERYTHING, Clause, Predicate, UnsupportedFilter, all_of, negate, one_of
 from .connection import Connection
-from .metadata import COLUMNS, FIELDS, Indexer, digest, dump, fits, is_utf8
+from .keys import KEYS, bind, is_known
+from .metadata import FIELDS, UNINDEXED, Indexer, digest, dump, fits, is_utf8
 
 Row = dict[str, Any]
 
@@ -49,7 +50,8 @@ def unless_missing(call: Callable[[], dict[str, Any]]) -> dict[str, Any]:
 
 
 def size_of(row: Row) -> int:
-    return sum(len(value) if isinstance(value, str | list) else 1 for value in row.values())
+    sizes = (len(value) if isinstance(value, str | list) else 1 for value in row.values())
+    return sum(sizes) + (size_of(row[KEYS]) + sum(map(len, row[KEYS])) if KEYS in row else 0)
 
 
 def batches(rows: Iterable[Row]) -> Iterator[list[Row]]:
@@ -101,7 +103,8 @@ class Collection:
         self._fixed_schema = {
             TEXT: {"type": "string", "full_text_search": dict(full_text_search or {}) or True},
             FIELDS: {"type": "[]string"},
-            COLUMNS: {"type": "[]string"},
+            UNINDEXED: {"type": "[]string"},
+            KEYS: {"type": "json"},
             layout.payload: {"type": "string", "filterable": False},
             **layout.attributes,
         }
@@ -128,16 +131,15 @@ class Collection:
             return False
         unknown: set[str] = set()
         sure, possible = bind(clause.sure, schema, unknown), bind(clause.possible, schema, unknown)
-        # A row with an unknown column is newer than the schema that was read, and a negation would wrongly match it.
-        is_known = negate(one_of(COLUMNS, sorted(unknown)))
+        known = is_known(schema, unknown)
         if sure != possible:
-            undecided = to_filter(all_of(possible, negate(sure), is_known))
+            undecided = to_filter(all_of(possible, negate(sure), known))
             for row in self._query(filters=undecided, limit=1).get("rows", []):
                 raise UnsupportedFilter(
                     f"cannot tell whether `{row['id']}` matches the filter: "
                     "its value has a type that the operator cannot compare, or is too large to be indexed"
                 )
-        return all_of(sure, is_known)
+        return all_of(sure, known)
 
     def payload(self, row: Row) -> dict[str, Any]:
         if self._layout.payload not in row:
@@ -169,7 +171,7 @@ class Collection:
         return count
 
     def _to_row(self, entry: Entry, schema: dict[str, Any]) -> Row:
-        row = {"id": row_id(entry.id), **entry.attributes, **self._layout.indexer.index(entry.metadata, schema)}
+        row = {"id": row_id(entry.id), **entry.attributes, **self._layout.indexer.index(entry.metadata)}
         payload = entry.payload
         if entry.text is not None:
             row[TEXT] = entry.text
@@ -183,8 +185,9 @@ class Collection:
         row[self._layout.payload] = dump(payload)
         return row
 
-    def patch(self, rows: Iterable[Row], schema: Mapping[str, Any], condition: Predicate) -> list[str]:
+    def patch(self, rows: Iterable[Row], condition: Predicate) -> list[str]:
         """Returns the ids of the rows that met the condition."""
+        schema = {name: self._fixed_schema[name] for name in (KEYS, UNINDEXED)}
         ids: list[str] = []
         pending = list(batches(rows))
         while pending:

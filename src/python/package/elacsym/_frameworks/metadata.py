@@ -1,8 +1,7 @@
-"""Metadata as columns, and comparisons on them.
+"""Metadata as keys for filters, and comparisons on them.
 
-An attribute has one type, whereas a metadata field may have another in each document. So a field gets a column for
-each kind of value, such as `number:year` and `text:year`. The columns only serve filters: documents are rebuilt from
-their JSON.
+Python compares otherwise than the API: `True` equals 1, a list equals none of its elements, and a date may lack a zone.
+So a field gets a key for the kind of its value, such as `number:year` or `text:year`. The keys only serve filters.
 """
 
 import base64
@@ -17,36 +16,24 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from .._values import to_plain
-from .clauses import Clause, Predicate, all_of, any_of, compare, exists, negate, one_of
+from .clauses import Clause, Predicate, all_of, any_of, exists, negate, one_of
+from .keys import KEYS, to_json
 
 Path = tuple[str, ...]
 
 FIELDS = "fields"
 """The attribute that lists a row's fields with their types, such as `int:year`."""
-COLUMNS = "columns"
-"""The attribute that lists a row's columns."""
 UNINDEXED = "unindexed"
-"""The column that lists the fields whose content has no columns."""
+"""The attribute that lists the fields whose content has no keys."""
 
-COLUMN_TYPES = {
-    "text": "string",
-    "digest": "string",
-    "number": "float",
-    "large": "string",
-    "clock": "int",
-    "instant": "int",
-    "items": "[]string",
-    UNINDEXED: "[]string",
-}
 TYPE_NAMES = {bool: "boolean", int: "int", float: "float", str: "keyword", list: "list", dict: "object"}
 
 # Limits of the API.
 TEXT_BYTES_MAX = 4096
 NAME_BYTES_MAX = 128
-# Of a namespace's 1,024. The rest is for writers that add columns at the same time.
-ATTRIBUTES_MAX = 960
-# A larger object is likely a map, whose keys would use up the attributes.
-OBJECT_KEYS_MAX = 64
+KEYS_MAX = 4096
+# Of the 8 MiB that the index of a value may have, in which each text and element repeats its key.
+INDEXED_BYTES_MAX = 2 << 20
 DEPTH_MAX = 8
 ITEMS_MAX = 1024
 # From here on, a float no longer tells all integers apart.
@@ -129,8 +116,12 @@ def label(path: Path, bytes_max: int = TEXT_BYTES_MAX // 2) -> str:
     return text if len(text) <= bytes_max else f"#{digest(text)}"
 
 
-def column(kind: str, path: Path) -> str:
+def key_of(kind: str, path: Path) -> str:
     return f"{kind}:{label(path, NAME_BYTES_MAX - len('instant:'))}"
+
+
+def size_of(key: str, value: object) -> int:
+    return sum(len(key) + len(str(item)) for item in (value if isinstance(value, list) else [value]))
 
 
 def parse_field(entry: str) -> tuple[str, str] | None:
@@ -143,40 +134,31 @@ def parse_field(entry: str) -> tuple[str, str] | None:
 
 @dataclasses.dataclass(frozen=True)
 class Indexer:
-    """Fills the columns that a framework's filters need."""
+    """Makes the keys that a framework's filters need."""
 
     has_paths: bool = False
     has_dates: bool = False
     has_items: bool = False
-    has_substrings: bool = False
 
-    def index(self, metadata: Mapping[str, Any], schema: dict[str, Any]) -> dict[str, Any]:
-        """The attributes for normalized metadata. New columns are added to `schema` while it has room."""
-        attributes: dict[str, Any] = {}
-        fields, unindexed = [], []
+    def index(self, metadata: Mapping[str, Any]) -> dict[str, Any]:
+        """The attributes for normalized metadata."""
+        keys: dict[str, Any] = {}
+        fields, unindexed, size = [], [], 0
         for path, value in self._walk((), metadata):
             fields.append(f"{TYPE_NAMES[type(value)]}:{label(path)}")
-            values = dict(self._values(value))
-            new = [kind for kind in values if column(kind, path) not in schema]
-            has_room = not new or len(schema) + len(new) <= ATTRIBUTES_MAX
+            new = {key_of(kind, path): item for kind, item in self._values(value)}
+            size += sum(size_of(key, item) for key, item in new.items())
+            has_room = len(keys) + len(new) <= KEYS_MAX and size <= INDEXED_BYTES_MAX
             if has_room:
-                schema.update((column(kind, path), self._declaration(kind)) for kind in new)
-                attributes.update((column(kind, path), item) for kind, item in values.items())
+                keys.update(new)
             if not has_room or self._is_too_large(path, value):
                 unindexed.append(label(path))
-        if unindexed:
-            schema.setdefault(UNINDEXED, self._declaration(UNINDEXED))
-            attributes[UNINDEXED] = unindexed
-        return {**attributes, COLUMNS: list(attributes), FIELDS: fields}
-
-    def _declaration(self, kind: str) -> dict[str, Any]:
-        options = {"regex": True, "filterable": True} if kind == "text" and self.has_substrings else {}
-        return {"type": COLUMN_TYPES[kind], **options}
+        return {KEYS: to_json(keys), FIELDS: fields, UNINDEXED: unindexed or None}
 
     def _is_too_large(self, path: Path, value: object) -> bool:
         if self.has_items and isinstance(value, list | dict) and len(value) > ITEMS_MAX:
             return True
-        return self.has_paths and isinstance(value, dict) and (len(value) > OBJECT_KEYS_MAX or len(path) == DEPTH_MAX)
+        return self.has_paths and isinstance(value, dict) and (len(value) > KEYS_MAX or len(path) == DEPTH_MAX)
 
     def _walk(self, parent: Path, fields: Mapping[str, Any]) -> Iterator[tuple[Path, Any]]:
         for key, value in fields.items():
@@ -188,7 +170,7 @@ class Indexer:
 
     def _values(self, value: object) -> Iterator[tuple[str, object]]:
         if isinstance(value, int | float):
-            # NaN has no column, and so matches no comparison.
+            # NaN has no key, and so matches no comparison.
             if value == value:
                 yield "number", float(max(-sys.float_info.max, min(value, sys.float_info.max)))
             if abs(value) >= LARGE:
@@ -212,11 +194,11 @@ class Field:
     def __init__(self, path: Path) -> None:
         self._path = path
 
-    def _column(self, kind: str) -> str:
-        return column(kind, self._path)
+    def _key(self, kind: str) -> str:
+        return key_of(kind, self._path)
 
     def _has(self, *kinds: str) -> Predicate:
-        return any_of(*(exists(self._column(kind)) for kind in kinds))
+        return any_of(*(exists(self._key(kind)) for kind in kinds))
 
     def _is_unindexed(self, depth: int) -> Predicate:
         labels = tuple(label(self._path[:length]) for length in range(1, depth + 1))
@@ -242,42 +224,42 @@ class Field:
                 by_kind["text"].append(value)
             elif value is not None:
                 by_kind["digest"].append(digest(value))
-        return self._clause(any_of(*(one_of(self._column(kind), items) for kind, items in by_kind.items())))
+        return self._clause(any_of(*(one_of(self._key(kind), items) for kind, items in by_kind.items())))
 
     def compare_number(self, operator: str, number: float) -> Clause:
         predicate: Predicate
         if number != number:
             predicate = False
         elif abs(number) < LARGE:
-            predicate = compare(self._column("number"), operator, float(number))
+            predicate = (self._key("number"), operator, float(number))
         else:
             # All numbers that are not large lie on one side of this one.
             matches_others = (number > 0) == operator.startswith("Lt")
             others = all_of(matches_others, self._has("number"), negate(self._has("large")))
-            predicate = any_of(compare(self._column("large"), operator, encode_large(number)), others)
+            predicate = any_of((self._key("large"), operator, encode_large(number)), others)
         return self._clause(predicate, self._has("text", "digest"))
 
     def compare_text(self, operator: str, text: str) -> Clause:
-        return self._clause(compare(self._column("text"), operator, text), self._has("number", "digest"))
+        return self._clause((self._key("text"), operator, text), self._has("number", "digest"))
 
     def compare_date(self, operator: str, date: datetime.datetime) -> Clause:
         """Compares instants if both dates have a zone, and otherwise local clocks, as Haystack does."""
         clock, instant = to_microseconds(date)
-        predicate = compare(self._column("clock"), operator, clock)
+        predicate: Predicate = (self._key("clock"), operator, clock)
         if instant is not None:
             without_zone = all_of(predicate, negate(self._has("instant")))
-            predicate = any_of(compare(self._column("instant"), operator, instant), without_zone)
+            predicate = any_of((self._key("instant"), operator, instant), without_zone)
         is_no_date = all_of(self._has("text", "number", "digest"), negate(self._has("clock")))
         return self._clause(predicate, operator != "Eq" and is_no_date)
 
     def matches(self, pattern: str) -> Clause:
-        return self._clause((self._column("text"), "Regex", pattern), self._has("number", "digest"))
+        return self._clause((self._key("text"), "Regex", pattern), self._has("number", "digest"))
 
     def contains(self, value: object, pattern: str | None) -> Clause:
         """Python's `value in field`: an element, a key or a substring, which `pattern` finds."""
-        is_item = (self._column("items"), "Contains", digest(value))
+        is_item = (self._key("items"), "Contains", digest(value))
         is_long_text = all_of(self._has("digest"), negate(self._has("items")))
         unknown_for = any_of(self._has("number"), is_long_text)
         if pattern is None:
             return self._clause(is_item, any_of(unknown_for, self._has("text")))
-        return self._clause(any_of(is_item, (self._column("text"), "Regex", pattern)), unknown_for)
+        return self._clause(any_of(is_item, (self._key("text"), "Regex", pattern)), unknown_for)

@@ -17,10 +17,11 @@ from haystack.utils import Secret
 
 from .._database import Database, Location, flatten
 from .._errors import Error
-from .._frameworks.clauses import Clause, Predicate, UnsupportedFilter, all_of, one_of
+from .._frameworks.clauses import Clause, UnsupportedFilter, one_of
 from .._frameworks.collection import PAGE_ROWS, Collection, Entry, Row, has_id, row_id
 from .._frameworks.connection import API_KEY_VARIABLE, Connection
-from .._frameworks.metadata import COLUMNS, FIELDS, Field, digest, dump, normalize, parse_field
+from .._frameworks.keys import COLUMNS
+from .._frameworks.metadata import FIELDS, Field, digest, dump, normalize, parse_field
 from ._documents import (
     LAYOUT,
     PAYLOAD,
@@ -192,35 +193,34 @@ class ElacsymDocumentStore:
     @haystack_errors()
     def update_by_filter(self, filters: Filters, meta: dict[str, Any]) -> int:
         """Merges `meta` into that of the matching documents. Each changes atomically, and loses no other update."""
-        predicate = self._collection.resolve(translate_condition(filters))
-        changes = normalize(meta)
-        return sum(self._update(page, predicate, changes) for page in self._pages_to_update(predicate))
+        clause, changes = translate_condition(filters), normalize(meta)
+        return sum(self._update(page, clause, changes) for page in self._pages_to_update(clause))
 
-    def _pages_to_update(self, predicate: Predicate) -> Iterator[list[Row]]:
-        return self._collection.pages(predicate, include_attributes=[PAYLOAD, COLUMNS, REVISION])
+    def _pages_to_update(self, clause: Clause) -> Iterator[list[Row]]:
+        schema = self._collection.schema()
+        attributes = [name for name in (PAYLOAD, COLUMNS, REVISION) if name in schema]
+        return self._collection.pages(self._collection.resolve(clause, schema), include_attributes=attributes)
 
-    def _update(self, rows: list[Row], predicate: Predicate, changes: dict[str, Any]) -> int:
+    def _update(self, rows: list[Row], clause: Clause, changes: dict[str, Any]) -> int:
         count = 0
         for _ in range(UPDATE_ATTEMPTS_MAX):
-            stored = self._collection.schema()
-            schema = dict(stored)
-            patches = [self._to_patch(row, changes, schema) for row in rows]
-            new = {name: declaration for name, declaration in schema.items() if name not in stored}
-            patched = self._collection.patch(patches, new, (REVISION, "Eq", {"$ref_new": REPLACES}))
+            patches = [self._to_patch(row, changes) for row in rows]
+            patched = self._collection.patch(patches, (REVISION, "Eq", {"$ref_new": REPLACES}))
             count += len(patched)
             changed_by_others = one_of("id", sorted({row["id"] for row in rows}.difference(patched)))
-            rows = [row for page in self._pages_to_update(all_of(predicate, changed_by_others)) for row in page]
+            pages = self._pages_to_update(clause & Clause.of(changed_by_others)) if changed_by_others else ()
+            rows = [row for page in pages for row in page]
             if not rows:
                 return count
         raise DocumentStoreError(f"cannot update {len(rows)} documents, which other writers keep changing")
 
-    def _to_patch(self, row: Row, changes: dict[str, Any], schema: dict[str, Any]) -> Row:
+    def _to_patch(self, row: Row, changes: dict[str, Any]) -> Row:
         payload = self._collection.payload(row)
         payload["meta"].update(changes)
         return {
             "id": row["id"],
-            **dict.fromkeys(row.get(COLUMNS, [])),
-            **LAYOUT.indexer.index(payload["meta"], schema),
+            **dict.fromkeys([COLUMNS, *row[COLUMNS]] if COLUMNS in row else []),
+            **LAYOUT.indexer.index(payload["meta"]),
             PAYLOAD: dump(payload),
             REVISION: new_revision(),
             REPLACES: row[REVISION],
