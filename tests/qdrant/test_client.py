@@ -1,9 +1,11 @@
 """Qdrant's client gets the same from both listeners as from its own local mode, and a collection is a namespace."""
 
+import json
 import uuid
 
 import pytest
 from node import Node
+from processes import BINARY, http
 from qdrant_client import QdrantClient
 from qdrant_client import models as m
 
@@ -76,6 +78,8 @@ def reads(client):
     yield client.query_points_groups("books", "kind", query=[1.0, 0.6], using="dense", limit=2, group_size=2)
     yield client.scroll("books", limit=5, offset=3)
     yield client.scroll("books", limit=3, order_by=m.OrderBy(key="n", direction="desc", start_from=5))
+    yield client.scroll("books", limit=3, order_by=m.OrderBy(key="n", direction="desc"))
+    yield client.scroll("books", limit=99, order_by="n")
     yield client.retrieve("books", [1, 99, UUID], with_payload=m.PayloadSelectorExclude(exclude=["inner"]))
     yield client.count("books", RECENT)
     yield client.facet("books", "kind")
@@ -172,3 +176,70 @@ def test_order_takes_each_value_of_a_list_from_its_start(server):
     ]:
         found = server.call("POST", "/points/scroll", {"order_by": {"key": "n"} | order, "limit": 3})["points"]
         assert [(point["id"], point["order_value"]) for point in found] == expected
+
+
+@both_listeners
+def test_distance_matrix_equals_the_local_mode(server, is_grpc):
+    clients = server.client(is_grpc), QdrantClient(":memory:")
+    for client in clients:
+        client.create_collection("books", m.VectorParams(size=2, distance="Euclid"))
+        client.upsert("books", [m.PointStruct(id=id, vector=[id**2, id], payload={"n": id}) for id in range(9)])
+    for method in ("search_matrix_pairs", "search_matrix_offsets"):
+        found, expected = (getattr(client, method)("books", RECENT, limit=2, sample=99) for client in clients)
+        assert plain(found) == rounded(plain(expected))
+    assert len(clients[0].search_matrix_offsets("books", sample=4).ids) == 4
+    assert clients[0].search_matrix_offsets("books", m.Filter(must=m.HasIdCondition(has_id=[1]))).ids == []
+
+
+@both_listeners
+@pytest.mark.parametrize("distance", ["Dot", "Cosine", "Euclid"])
+def test_relevance_feedback_equals_the_local_mode(server, is_grpc, distance):
+    clients = server.client(is_grpc), QdrantClient(":memory:")
+    feedback = [{"example": example, "score": score} for example, score in [(1, 0.9), ([2.0, -1.0], 0.2), (5, 0.2)]]
+    request = {"target": [1.0, 0.5], "feedback": feedback, "strategy": {"naive": {"a": 0.5, "b": 2, "c": 1.5}}}
+    for client in clients:
+        client.create_collection("books", m.VectorParams(size=2, distance=distance))
+        client.upsert("books", [m.PointStruct(id=id, vector=[id**2 / 9, 3 - id]) for id in range(9)])
+    query = m.RelevanceFeedbackQuery(relevance_feedback=request)
+    found, expected = (client.query_points("books", query, limit=4) for client in clients)
+    assert plain(found) == rounded(plain(expected))
+
+
+def test_search_by_examples_that_would_ignore_idf_is_refused(server):
+    server.call("PUT", "", {"sparse_vectors": {"words": {"modifier": "idf"}}})
+    query = {"recommend": {"positive": [{"indices": [1], "values": [1]}], "strategy": "best_score"}}
+    status, reply = server.send("POST", "/collections/books/points/query", {"query": query, "using": "words"})
+    assert status == 400 and "average_vector" in reply["status"]["error"]
+
+
+@both_listeners
+def test_replies_have_the_form_that_the_request_chose(server, is_grpc):
+    client, vectors = server.client(is_grpc), {"": m.VectorParams(size=2, distance="Dot")}
+    client.create_collection("books", vectors)
+    assert client.get_collection("books").config.params.vectors == vectors
+    for id, (wait, status) in enumerate([(True, "completed"), (False, "acknowledged")]):
+        upsert = m.UpsertOperation(upsert=m.PointsList(points=[m.PointStruct(id=id, vector=[1, 2])]))
+        [reply] = client.batch_update_points("books", [upsert], wait=wait)
+        assert (reply.status, client.count("books").count) == (status, id + 1)
+        assert client.create_payload_index("books", "n", "integer", wait=wait).status == status
+
+
+def test_collection_is_searched_by_the_command_and_by_mcp_and_has_backups_and_a_table(processes, server):
+    server.call("PUT", "", {"vectors": {"size": 2, "distance": "Dot"}})
+    texts = ["A calm sea", "A storm at sea", "The desert"]
+    points = [{"id": id, "vector": [id, 1], "payload": {"page": {"text": text}}} for id, text in enumerate(texts)]
+    server.call("PUT", "/points", {"points": points})
+    lines = processes.run([BINARY, "query", "books", "sea storm", "--url", server.url]).splitlines()
+    assert [json.loads(line)["payload"]["page"]["text"] for line in lines] == [texts[1], texts[0]]
+    params = {"name": "search", "arguments": {"namespace": "books", "query": "payload.page.text:desert"}}
+    message = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}
+    reply = json.dumps(server.post("/mcp", message, accept="application/json, text/event-stream"))
+    assert texts[2] in reply and texts[0] not in reply
+    status, table = http(f"{server.url}/iceberg/v1/namespaces/default/tables/books")
+    assert status == 200, table
+    assert {field["name"] for field in json.loads(table)["metadata"]["schemas"][-1]["fields"]} >= {"id", "payload"}
+    processes.run([BINARY, "backup", "create", "books", "nightly", "--url", server.url])
+    before = server.call("POST", "/points/scroll", {"with_vector": True})
+    server.call("DELETE", "")
+    processes.run([BINARY, "restore", "books", "nightly", "--url", server.url])
+    assert server.call("POST", "/points/scroll", {"with_vector": True}) == before

@@ -60,7 +60,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("mcp",              "BASE config telemetry chunks tenancy wire service"),
     ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service qdrant mcp"),
     ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service qdrant http"),
-    ("cli",              "CORE IO STORAGE ENGINE API observability mcp http grpc"),
+    ("cli",              "CORE IO STORAGE ENGINE API qdrant observability mcp http grpc"),
     // Python
     ("binding",          "BASE config runtime models query engine files chunks documents tenancy wire import service observability http cli"),
 ];

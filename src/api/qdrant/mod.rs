@@ -19,5 +19,5 @@ mod vector;
 
 pub use field::parse_body;
 pub use operation::{Operation, Request, describe_error, version};
-pub use query::{Form, Reply};
+pub use query::{Form, Matrix, Reply};
 pub use updates::UpdateKind;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::collection::Collection;
 use super::field::Field;
-use super::query::{self, Form, Reply};
+use super::query::{self, Form, Matrix, Reply};
 use super::updates::{self, UpdateKind};
 use super::{aliases, settings};
 use crate::error::{Error, ErrorKind, Result};
@@ -78,6 +78,8 @@ pub enum Operation {
     Facet,
     /// Searches.
     Query(Form, Reply),
+    /// Finds the neighbours within a sample.
+    Matrix(Matrix),
 }
 
 /// The input of a call.
@@ -92,6 +94,8 @@ pub struct Request {
     pub body: Value,
     /// The size of the body as it was sent.
     pub n_bytes: u64,
+    /// Whether the sender has asked to wait for a change, which only decides the status in the reply.
+    pub waits: bool,
 }
 
 impl Operation {
@@ -107,6 +111,7 @@ impl Operation {
             | Self::Scroll
             | Self::Count
             | Self::Facet
+            | Self::Matrix(_)
             | Self::Query(..) => Action::Read,
             Self::Create
             | Self::Configure
@@ -142,7 +147,12 @@ impl Operation {
                 },
                 (_, Some(tenant)) => {
                     let collection = Collection::open(tenant).await?;
-                    self.run_in(collection, request).boxed().await
+                    let waits = request.waits;
+                    let mut result = self.run_in(collection, request).boxed().await?;
+                    if !waits && self.action() == Some(Action::Write) {
+                        updates::acknowledge(&mut result);
+                    }
+                    Ok(result)
                 }
             }
         }
@@ -172,6 +182,7 @@ impl Operation {
             Self::Scroll => collection.scroll(body).await,
             Self::Count => collection.count_points(body).await,
             Self::Facet => collection.facet(body).await,
+            Self::Matrix(form) => form.run(&collection, body).await,
             Self::Query(form, reply) => query::run(&collection, form, reply, request.body).await,
             Self::ListCollections
             | Self::ListAliases

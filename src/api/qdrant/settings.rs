@@ -19,6 +19,8 @@ use crate::types::{AttributeType, IdKind, VectorElement, limits};
 
 /// The start of the annotation of a payload index, before its path.
 const INDEX_PREFIX: &str = "qdrant.index.";
+/// The key of the settings which says that the vector without a name was declared in a map, as a description then shows it.
+const IN_MAP: &str = "is_unnamed_in_map";
 const INDEX_TYPES: [&str; 8] = [
     "keyword", "integer", "float", "geo", "text", "bool", "datetime", "uuid",
 ];
@@ -216,6 +218,9 @@ pub(super) async fn create(tenant: &Tenant, request: &Field<'_>) -> Result<Value
         }
         _ => named(request, "vectors")?,
     };
+    if request.value["vectors"].get("").is_some() {
+        change[IN_MAP] = true.into();
+    }
     for (name, params) in dense {
         declare(&mut spec, name, dense_spec(&params)?)?;
         change["params"]["vectors"][name] = params.value.clone();
@@ -294,6 +299,10 @@ impl Collection {
             "quantization_config": null,
         });
         merge(&mut config, &self.settings());
+        let is_in_map = config
+            .as_object_mut()
+            .and_then(|config| config.remove(IN_MAP))
+            .is_some();
         let params = &mut config["params"];
         let (mut dense, mut sparse) = (Map::new(), Map::new());
         for space in &self.spaces {
@@ -310,7 +319,9 @@ impl Collection {
             merge(&mut own, &self.describe_space(space));
             shown.insert(space.name.clone(), own);
         }
-        let unnamed = (dense.len() == 1).then(|| dense.remove("")).flatten();
+        let unnamed = (dense.len() == 1 && !is_in_map)
+            .then(|| dense.remove(""))
+            .flatten();
         params["vectors"] = unnamed.unwrap_or(dense.into());
         params["sparse_vectors"] = sparse.into();
         if let Some(params) = params.as_object_mut() {

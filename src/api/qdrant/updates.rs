@@ -63,6 +63,17 @@ pub(super) fn completed(seq: WalSeq) -> Value {
     json!({"operation_id": seq, "status": "completed"})
 }
 
+/// Gives the replies to changes the status that a client expects if it did not ask to wait.
+pub(super) fn acknowledge(reply: &mut Value) {
+    match reply {
+        Value::Array(replies) => replies.iter_mut().for_each(acknowledge),
+        Value::Object(fields) if fields.contains_key("operation_id") => {
+            reply["status"] = "acknowledged".into()
+        }
+        _ => {}
+    }
+}
+
 /// Makes one change, or with `None` those of a batch in order. None is made unless all are well-formed.
 pub(super) async fn apply(
     mut collection: Collection,

@@ -106,6 +106,11 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
         identity,
         Arc::clone(&peer_connections),
     );
+    #[cfg(feature = "qdrant")]
+    let http_router = match settings.qdrant.listen {
+        Some(_) => http_router.nest(http::qdrant::PREFIX, http::qdrant::router(service.clone())),
+        None => http_router,
+    };
     let ports = [
         (http_socket, tls, http_router),
         #[cfg(feature = "grpc")]

@@ -2,12 +2,12 @@
 
 use axum::extract::{FromRequest, FromRequestParts, RawPathParams, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use axum::{Json, Router};
-use elacsym_api::qdrant::{self, Form, Operation, Reply as Results, UpdateKind};
+use elacsym_api::qdrant::{self, Form, Matrix, Operation, Reply as Results, UpdateKind};
 use elacsym_api::{Action, Caller, Payload, Service, Tenant};
 use serde_json::{Value, json};
 
@@ -23,6 +23,9 @@ use crate::types::NamespaceName;
 
 /// The reply names Qdrant where clients demand that, so this header tells what is really there.
 const SERVER: &str = concat!("elacsym/", env!("CARGO_PKG_VERSION"));
+
+/// The path below which the server's own port has these routes too, for programs that know only that port.
+pub(crate) const PREFIX: &str = "/qdrant";
 
 /// The work behind a route.
 #[derive(Debug, Clone, Copy)]
@@ -85,6 +88,8 @@ const ROUTES: &[(Method, &str, Endpoint)] = &[
     (Method::POST,   "/collections/{ns}/points/search",            search(Form::Search, Results::Points)),
     (Method::POST,   "/collections/{ns}/points/search/batch",      search(Form::Search, Results::Batch)),
     (Method::POST,   "/collections/{ns}/points/search/groups",     search(Form::Search, Results::Groups)),
+    (Method::POST,   "/collections/{ns}/points/search/matrix/pairs",   Endpoint::Call(Operation::Matrix(Matrix::Pairs))),
+    (Method::POST,   "/collections/{ns}/points/search/matrix/offsets", Endpoint::Call(Operation::Matrix(Matrix::Offsets))),
     (Method::POST,   "/collections/{ns}/points/recommend",         search(Form::Recommend, Results::Points)),
     (Method::POST,   "/collections/{ns}/points/recommend/batch",   search(Form::Recommend, Results::Batch)),
     (Method::POST,   "/collections/{ns}/points/recommend/groups",  search(Form::Recommend, Results::Groups)),
@@ -160,7 +165,7 @@ async fn respond(
             &observation.request_id,
             std::mem::take(response.headers_mut()),
         );
-        let body = json!({"status": {"error": qdrant::describe_error(problem.error())}, "time": exchange.seconds()});
+        let body = json!({"status": {"error": qdrant::describe_error(problem.error())}, "type": problem.error().code().name(), "time": exchange.seconds()});
         *response.body_mut() = body.to_string().into();
     }
     response
@@ -168,6 +173,14 @@ async fn respond(
         .insert(header::SERVER, HeaderValue::from_static(SERVER));
     observation.end(response.status(), response.headers_mut());
     response
+}
+
+fn has_parameter(uri: &Uri, wanted: &str) -> bool {
+    uri.query().is_some_and(|query| {
+        query
+            .split('&')
+            .any(|pair| pair.eq_ignore_ascii_case(wanted))
+    })
 }
 
 /// A request and its reply.
@@ -248,21 +261,15 @@ impl Exchange<'_> {
         match (endpoint, self.permission) {
             (Endpoint::Unknown, _) => {
                 let message = format!(
-                    "Elacsym does not serve `{} {:.200}` of Qdrant's API; it lacks snapshots, shards, peers, telemetry and the distance matrix",
+                    "Elacsym does not serve `{} {:.200}` of Qdrant's API; it lacks snapshots, shards, peers and telemetry",
                     parts.method,
                     parts.uri.path()
                 );
                 Err(Error::new(ErrorKind::NotFound, Code::NoSuchRoute, message))
             }
-            _ if parts
-                .uri
-                .query()
-                .is_some_and(|query| query.split('&').any(|pair| pair == "timeout=0")) =>
-            {
-                Err(Error::malformed(
-                    "[timeout: value 0 invalid, must be 1 or larger]",
-                ))
-            }
+            _ if has_parameter(&parts.uri, "timeout=0") => Err(Error::malformed(
+                "[timeout: value 0 invalid, must be 1 or larger]",
+            )),
             (_, Permission::InPath(action)) => {
                 let parameters = RawPathParams::from_request_parts(parts, &()).await;
                 let parameters = parameters
@@ -305,6 +312,7 @@ impl Exchange<'_> {
         if let Some(tenant) = &tenant {
             request.extensions_mut().insert(tenant.clone());
         }
+        let waits = has_parameter(request.uri(), "wait=true");
         let payload = Payload::from_request(request, self.state).await?;
         let ((body, n_bytes), _reservation) = payload
             .parse(|bytes, meter| Ok((qdrant::parse_body(bytes, meter)?, bytes.len() as u64)))
@@ -316,6 +324,7 @@ impl Exchange<'_> {
                 item,
                 body,
                 n_bytes,
+                waits,
             })
             .await?;
         let reply = Value::from_iter([

@@ -1,6 +1,7 @@
-//! The scores that compare candidates with several vectors: recommendations, contexts and diversity. Pure.
+//! The scores that compare candidates with several vectors: recommendations, contexts, feedback and diversity. Pure.
 
 use std::collections::BTreeMap;
+use std::iter::once;
 
 use super::Hit;
 use super::stage::Ranking;
@@ -8,8 +9,9 @@ use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::qdrant::field::Field;
 use crate::qdrant::point::PointId;
-use crate::qdrant::vector::{Space, Vector};
+use crate::qdrant::vector::{Shape, Space, Vector};
 use crate::query::reply::Row;
+use crate::types::{DistanceMetric, limits};
 
 /// The way in which examples give a score.
 #[derive(Debug, Clone)]
@@ -23,6 +25,8 @@ pub(super) enum Strategy {
     /// The examples are pairs. With a target: the pairs on whose positive side a point lies, and then its nearness to the target.
     /// Without: the loss for lying on their negative sides.
     Context(Option<Vector>),
+    /// The nearness to each positive example, times its weight.
+    Weighted(Vec<f64>),
 }
 
 impl Strategy {
@@ -36,6 +40,43 @@ impl Strategy {
             "sum_scores" => Ok(Self::Sum),
             _ => Err(field.expected("`average_vector`, `best_score` or `sum_scores`")),
         }
+    }
+
+    /// Weights the target of a relevance feedback, and then its examples. Each pair of examples moves the search towards the better one.
+    pub(super) fn of_feedback(request: &Field<'_>) -> Result<Self> {
+        let factors = request.required("strategy")?.required("naive")?;
+        let factor = |name: &str| factors.required(name)?.number();
+        let (target_weight, exponent, pair_weight) = (factor("a")?, factor("b")?, factor("c")?);
+        if exponent < 0.0 {
+            return Err(factors.required("b")?.out_of_range(format_args!(
+                "value {exponent:?} invalid, must be 0.0 or larger"
+            )));
+        }
+        let feedback = request.required("feedback")?;
+        let scores = feedback.list(|item| item.required("score")?.number())?;
+        if !(1..limits::EXAMPLE_ROWS_MAX).contains(&scores.len()) {
+            return Err(feedback.out_of_range(format_args!(
+                "feedback elements must be non-empty, and fewer than {}",
+                limits::EXAMPLE_ROWS_MAX
+            )));
+        }
+        let weight = |score: &f64| {
+            let leads = scores
+                .iter()
+                .map(|other| score - other)
+                .filter(|lead| *lead != 0.0);
+            pair_weight
+                * leads
+                    .map(|lead| lead.abs().powf(exponent).copysign(lead))
+                    .sum::<f64>()
+        };
+        let weights = Vec::from_iter(once(target_weight).chain(scores.iter().map(weight)));
+        if weights.iter().any(|weight| !(*weight as f32).is_finite()) {
+            return Err(factors.invalid(
+                "expected weights that fit 32-bit floats: lower `b`, or scale the scores",
+            ));
+        }
+        Ok(Self::Weighted(weights))
     }
 }
 
@@ -133,7 +174,25 @@ impl Examples {
             .chain(&mut self.negative)
             .chain(target)
             .for_each(|vector| self.space.normalize(vector));
-        Ok(Ranking::Examples(self))
+        // A weighted sum of dot products is one dot product, which the index finds.
+        let is_linear = self.space.metric == DistanceMetric::DotProduct
+            && matches!(self.space.shape, Shape::Dense(_));
+        Ok(match self.weighted_sum().filter(|_| is_linear) {
+            Some(vector) => Ranking::Nearest(self.space, vector),
+            None => Ranking::Examples(self),
+        })
+    }
+
+    fn weighted_sum(&self) -> Option<Vector> {
+        let Strategy::Weighted(weights) = &self.strategy else {
+            return None;
+        };
+        combine(
+            weights
+                .iter()
+                .map(|weight| *weight as f32)
+                .zip(&self.positive),
+        )
     }
 
     /// The vectors near which the best points are likely to be.
@@ -143,9 +202,11 @@ impl Examples {
             seeds.push(target.clone());
         }
         let positive = self.positive.iter().map(|vector| (1.0, vector));
-        seeds.extend(combine(
-            positive.chain(self.negative.iter().map(|vector| (-1.0, vector))),
-        ));
+        let negative = self.negative.iter().map(|vector| (-1.0, vector));
+        seeds.extend(
+            self.weighted_sum()
+                .or_else(|| combine(positive.chain(negative))),
+        );
         seeds
     }
 
@@ -168,6 +229,10 @@ impl Examples {
         let share = |similarity: f64| 0.5 * (squash(similarity) + 1.0);
         match &self.strategy {
             Strategy::Average | Strategy::Sum => positive.sum::<f64>() - negative.sum::<f64>(),
+            Strategy::Weighted(weights) => positive
+                .zip(weights)
+                .map(|(similarity, weight)| similarity * weight)
+                .sum(),
             Strategy::Best => {
                 let [positive, negative] =
                     [positive, negative].map(|similarities| similarities.fold(f64::MIN, f64::max));

@@ -271,7 +271,7 @@ impl Expression {
                         "point",
                     ),
                 };
-                number.ok_or_else(|| Error::invalid(format!("the formula expected one {form} at `{name:.200}` of point {}, or in `defaults`", inputs.id.to_json())))
+                number.ok_or_else(|| Error::invalid(format!("expected one {form} at `{name:.200}` in the payload and/or in the formula defaults, for point {}", inputs.id.to_json())))
             }
             Self::Function(name, function, operand) => {
                 finite(function(operand.eval(inputs)?), name)

@@ -179,8 +179,10 @@ async fn fill(
     let limit = groups.search_limit().min(collection.rows_max());
     let mut seen = Vec::new();
     for round in 0..ROUNDS_MAX {
-        let has_new_key = at(&groups.path, JsonTest::NoneOf(groups.keys()));
-        let filter = Filter::both(Some(has_new_key), (round > 0).then(|| not(has_id(&seen))));
+        // This filter visits every distinct value, and the best points mostly have a key anyway.
+        let has_new_key = (round > 0 || !search.stage.earlier.is_empty())
+            .then(|| at(&groups.path, JsonTest::NoneOf(groups.keys())));
+        let filter = Filter::both(has_new_key, (round > 0).then(|| not(has_id(&seen))));
         let hits = search
             .run(collection, filter, limit, attributes.to_vec())
             .await?;

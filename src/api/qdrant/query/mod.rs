@@ -6,12 +6,14 @@ mod examples;
 mod formula;
 mod fusion;
 mod groups;
+mod matrix;
 mod order;
 mod run;
 mod stage;
 
 use serde_json::{Map, Value, json};
 
+pub use self::matrix::Matrix;
 pub(super) use self::order::OrderBy;
 use self::stage::{Ranking, Search};
 use super::collection::Collection;

@@ -27,6 +27,7 @@ pub(in crate::qdrant) struct OrderBy {
     numbers: Option<RangeInclusive<u64>>,
     times: Option<RangeInclusive<u64>>,
     has_floats: bool,
+    has_start: bool,
 }
 
 impl OrderBy {
@@ -82,6 +83,7 @@ impl OrderBy {
                 Some(from(field.optional("start_from", time)?))
             },
             has_floats: index_type.as_deref() == Some("float"),
+            has_start: start.is_some(),
         })
     }
 
@@ -94,6 +96,22 @@ impl OrderBy {
         mut attributes: Vec<String>,
         repeats_points: bool,
     ) -> Result<Vec<Hit>> {
+        attributes.push(PAYLOAD.to_owned());
+        // A filter for a kind of value visits every distinct value, and as a rule all points have the same kind.
+        if !self.has_start {
+            let rows = self
+                .first_rows(collection, filter.clone(), limit, &attributes)
+                .await?;
+            let order = self.clone();
+            let hits = move || {
+                Ok(order
+                    .is_exact(&rows)
+                    .then(|| order.hits(&rows, limit, repeats_points)))
+            };
+            if let Some(hits) = collection.compute(hits).await? {
+                return Ok(hits);
+            }
+        }
         let kinds = [
             (&self.numbers, JsonTest::Numbers as fn(_) -> _),
             (&self.times, JsonTest::Times),
@@ -114,7 +132,6 @@ impl OrderBy {
             Filter::both(filter, Some(Filter::Or(inside))),
             Filter::Or(before),
         );
-        attributes.push(PAYLOAD.to_owned());
         // The engine sorts a point by its first value, so one with a value that does not count is sorted here.
         let mut rows = collection
             .first_rows(
@@ -123,15 +140,38 @@ impl OrderBy {
                 &attributes,
             )
             .await?;
-        let query = Query {
-            filter: Filter::both(filter, Some(not(has_other))),
-            ..Query::new(RankBy::Order(vec![self.key.clone()]), limit)
-        };
-        rows.extend(best_rows(collection, query, &attributes).await?);
+        let filter = Filter::both(filter, Some(not(has_other)));
+        rows.extend(
+            self.first_rows(collection, filter, limit, &attributes)
+                .await?,
+        );
         let order = self.clone();
         collection
             .compute(move || Ok(order.hits(&rows, limit, repeats_points)))
             .await
+    }
+
+    async fn first_rows(
+        &self,
+        collection: &Collection,
+        filter: Option<Filter>,
+        limit: usize,
+        attributes: &[String],
+    ) -> Result<Vec<Row>> {
+        let query = Query {
+            filter,
+            ..Query::new(RankBy::Order(vec![self.key.clone()]), limit)
+        };
+        best_rows(collection, query, attributes).await
+    }
+
+    /// Whether the engine has sorted each of these rows by a value that counts.
+    fn is_exact(&self, rows: &[Row]) -> bool {
+        rows.iter().all(|row| {
+            let payload = payload_of(row);
+            let n_values = self.values(&payload).len();
+            n_values > 0 && n_values == self.path.elements(&payload).count()
+        })
     }
 
     fn hits(&self, rows: &[Row], limit: usize, repeats_points: bool) -> Vec<Hit> {

@@ -174,7 +174,6 @@ impl Parser<'_> {
             }
             "sample" if operand.value == "random" => return Ok(Ranking::Random),
             "sample" => return Err(operand.expected("`random`")),
-            "relevance_feedback" => return Err(unsupported("`relevance_feedback`")),
             _ => {}
         }
         let space = self
@@ -200,6 +199,13 @@ impl Parser<'_> {
                 fields("positive")?,
                 fields("negative")?,
             ),
+            "relevance_feedback" => {
+                let mut examples = vec![operand.required("target")?];
+                for item in fields("feedback")? {
+                    examples.push(item.required("example")?);
+                }
+                (Strategy::of_feedback(&operand)?, examples, Vec::new())
+            }
             _ => {
                 let context = if kind == "context" { &query } else { &operand };
                 let pairs = context.several("context", |pair| {
@@ -216,6 +222,16 @@ impl Parser<'_> {
                 (Strategy::Context(target), positive, negative)
             }
         };
+        let has_idf = self
+            .collection
+            .schema
+            .get(&space.attribute)
+            .is_some_and(|attribute| attribute.idf);
+        if has_idf && !matches!(strategy, Strategy::Average) {
+            return Err(unsupported(
+                "this search by examples under the modifier `idf`: recommend with `average_vector`",
+            ));
+        }
         let positive = self.vectors(&positive, &space, lookup).await?;
         let negative = self.vectors(&negative, &space, lookup).await?;
         Examples {

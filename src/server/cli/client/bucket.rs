@@ -115,6 +115,8 @@ impl BucketClient {
                 let tenant = caller.enter(name.clone(), required_action(call)).await?;
                 run_as_tenant(&tenant, call).await
             }
+            #[cfg(feature = "qdrant")]
+            Call::Collection(name, call) => call.run(&caller, name).await,
             Call::Operator(call) => run_as_operator(&caller, call).await,
         }
     }

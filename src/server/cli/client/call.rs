@@ -34,6 +34,8 @@ pub(in crate::cli) enum Call<'a> {
         name: &'a str,
     },
     Namespace(&'a NamespaceName, NamespaceCall<'a>),
+    #[cfg(feature = "qdrant")]
+    Collection(&'a NamespaceName, super::CollectionCall<'a>),
     Operator(OperatorCall<'a>),
 }
 
@@ -125,6 +127,8 @@ impl Call<'_> {
                     | NamespaceCall::ListBackups { .. }
                     | NamespaceCall::VerifyBackup { .. }
             ),
+            #[cfg(feature = "qdrant")]
+            Self::Collection(_, call) => call.is_read_only(),
             Self::Operator(call) => matches!(
                 call,
                 OperatorCall::ListKeys { .. }

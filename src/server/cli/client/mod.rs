@@ -5,6 +5,8 @@
 
 mod bucket;
 mod call;
+#[cfg(feature = "qdrant")]
+mod collection;
 mod refusal;
 mod retry;
 mod server;
@@ -14,6 +16,8 @@ use serde_json::Value;
 
 use self::bucket::BucketClient;
 pub(super) use self::call::{Call, ImportCall, NamespaceCall, OperatorCall};
+#[cfg(feature = "qdrant")]
+pub(super) use self::collection::CollectionCall;
 pub(super) use self::retry::sleep;
 pub(super) use self::server::{ServerClient, import_path};
 pub(super) use self::target::{ServerArgs, TargetArgs};

@@ -6,10 +6,11 @@ use crate::error::{Code, Error, ErrorKind, Fact};
 
 /// Converts an error response to an `Error`.
 pub(super) fn refusal(status: u16, body: &Value) -> Error {
-    // Iceberg's errors are objects.
+    // Iceberg's errors are objects, and Qdrant's are in `status`.
     let message = body["error"]
         .as_str()
         .or(body["error"]["message"].as_str())
+        .or(body["status"]["error"].as_str())
         .unwrap_or_default();
     let message = match message {
         "" => format!("the server returned status {status}"),

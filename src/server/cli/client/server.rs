@@ -151,6 +151,8 @@ pub(in crate::cli) fn import_path(namespace: &NamespaceName, parameters: &Parame
 fn to_request(call: Call<'_>) -> Request<'_> {
     let path = match call {
         Call::Namespace(name, call) => return namespace_request(name, call),
+        #[cfg(feature = "qdrant")]
+        Call::Collection(name, call) => return call.to_request(name),
         Call::Operator(call) => return operator_request(call),
         Call::ListNamespaces { prefix, cursor } => {
             format!(

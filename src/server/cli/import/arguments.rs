@@ -28,7 +28,7 @@ pub(in crate::cli) const OPTIONAL_VECTORS_KEY: &str = "$optional_vectors";
 pub(in crate::cli) struct ImportArgs {
     #[command(flatten)]
     pub(super) target: TargetArgs,
-    /// Files, directories, patterns such as 'data/*.csv', https:// and s3:// addresses, or - for standard input; files may be compressed (.gz, .zst)
+    /// Files, directories, patterns such as 'data/*.csv', https:// and s3:// addresses, a Qdrant collection such as http://HOST:6333/collections/NAME, or - for standard input; files may be compressed (.gz, .zst)
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Target namespace; created if it does not exist [default: the first argument, ahead of the files]
@@ -136,6 +136,15 @@ pub(in crate::cli) struct ImportArgs {
     /// Action on invalid rows: abort stops the import, skip reports them and continues
     #[arg(long, value_name = "ACTION", default_value = "abort")]
     pub(super) on_error: String,
+    /// API key for the Qdrant server that a collection is copied from
+    #[cfg(feature = "qdrant")]
+    #[arg(
+        long,
+        value_name = "KEY",
+        env = "QDRANT_API_KEY",
+        hide_env_values = true
+    )]
+    pub(super) qdrant_api_key: Option<String>,
     /// Show the schema and the first rows; write nothing
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -6,6 +6,8 @@
 mod arguments;
 mod attempt;
 mod attributes;
+#[cfg(feature = "qdrant")]
+mod collection;
 mod destination;
 mod flags;
 mod git;
@@ -58,6 +60,12 @@ const ROW_COUNTS: [&str; 4] = [
 pub(super) fn import(args: &ImportArgs) -> Result<()> {
     let (name, files) = args.namespace_and_files()?;
     flags::check_format(args)?;
+    #[cfg(feature = "qdrant")]
+    if let Some(source) = collection::Source::find(files, args)? {
+        return with_client(&args.target, async |client| {
+            collection::copy(&source, client, &name, args).await
+        });
+    }
     with_client(&args.target, async |client| {
         if args.watch || args.git {
             return follow(client, args, &|outcome| match outcome {

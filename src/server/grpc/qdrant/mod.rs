@@ -12,7 +12,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
 use elacsym_api::Service;
-use elacsym_api::qdrant::{self, Form, Operation, Reply as Results, UpdateKind};
+use elacsym_api::qdrant::{self, Form, Matrix, Operation, Reply as Results, UpdateKind};
 use serde_json::Value;
 
 use super::dispatch::{observe, router_for, whole_response};
@@ -60,6 +60,8 @@ const METHODS: &[(&str, Operation)] = &[
     ("/qdrant.Points/Search",                     Operation::Query(Form::Search, Results::Points)),
     ("/qdrant.Points/SearchBatch",                Operation::Query(Form::Search, Results::Batch)),
     ("/qdrant.Points/SearchGroups",               Operation::Query(Form::Search, Results::Groups)),
+    ("/qdrant.Points/SearchMatrixPairs",          Operation::Matrix(Matrix::Pairs)),
+    ("/qdrant.Points/SearchMatrixOffsets",        Operation::Matrix(Matrix::Offsets)),
     ("/qdrant.Points/Recommend",                  Operation::Query(Form::Recommend, Results::Points)),
     ("/qdrant.Points/RecommendBatch",             Operation::Query(Form::Recommend, Results::Batch)),
     ("/qdrant.Points/RecommendGroups",            Operation::Query(Form::Recommend, Results::Groups)),
@@ -142,6 +144,7 @@ async fn run(
             caller: caller.clone(),
             tenant,
             item,
+            waits: body["wait"] == true,
             body,
             n_bytes,
         })
