@@ -265,3 +265,64 @@ async fn search_box_finds_words_anywhere_and_tests_paths() {
     })
     .await;
 }
+
+/// A value whose order has ties, lists, both kinds of scale and gaps.
+fn sorted_value(id: u64) -> Value {
+    let number = id * 7_919 % 6_007;
+    let time = format!("2024-05-01T10:{:02}:{:02}Z", number / 60 % 60, number % 60);
+    let mixed = match id % 7 {
+        0 => json!([number, -(number as f64) / 3.0]),
+        1 => json!(time),
+        2 => json!(["no number", time, null]),
+        3 => json!(number as f64 * 1e12),
+        4 => json!((1_u64 << 60) + id),
+        5 => json!([-0.0, 0]),
+        _ => json!({"inner": 1}),
+    };
+    let level = if id.is_multiple_of(3) {
+        json!((id % 4) as f64)
+    } else {
+        json!(id % 4)
+    };
+    json!({"unique": number, "level": level, "some": number % 150, "mixed": mixed, "rare": id.is_multiple_of(997).then_some(id)})
+}
+
+#[tokio::test]
+async fn order_from_the_index_equals_that_from_the_values() {
+    let mut rig = Rig::new();
+    let row = |id| json!({"id": id, "group": id % 40, "meta": sorted_value(id), "plain": sorted_value(id)});
+    let schema = json!({"meta": "json", "plain": {"type": "json", "filterable": false}});
+    rig.write(json!({"schema": schema, "upsert_rows": Value::from_iter((0..6_000).map(row))}))
+        .await;
+    rig.write(json!({"deletes": Value::from_iter((0..6_000).step_by(11))}))
+        .await;
+    let cases = [
+        (Value::Null, 1),
+        (Value::Null, 30),
+        (json!(["group", "Lt", 2]), 7),
+    ];
+    let (mut expected, mut requests) = (Vec::new(), Vec::new());
+    for key in ["unique", "level", "some", "mixed", "rare", "absent"] {
+        for (direction, (filters, limit)) in ["asc", "desc"]
+            .into_iter()
+            .flat_map(|direction| cases.iter().map(move |case| (direction, case)))
+        {
+            let request = |name: &str| json!({"rank_by": [format!("{name}.{key}"), direction], "filters": filters, "limit": limit});
+            let (status, answer) = rig.call("POST", QUERY, request("plain")).await;
+            assert_eq!(
+                (status, answer["rows"].as_array().map(Vec::len)),
+                (200, Some(*limit)),
+                "{answer}"
+            );
+            expected.push(answer["rows"].clone());
+            requests.push(request("meta"));
+        }
+    }
+    rig.in_every_place(async |rig| {
+        for (request, rows) in requests.iter().zip(&expected) {
+            let (_, answer) = rig.call("POST", QUERY, request.clone()).await;
+            assert_eq!(&answer["rows"], rows, "{request}");
+        }
+    })
+    .await;
+}

@@ -120,7 +120,7 @@ def test_copy_into_a_bucket_needs_no_server(processes, source, tmp_path):
         json.loads(processes.run([BINARY, "import", "books", dashboard, store, "--dry-run"], KEY))["points"] == N_POINTS
     )
     assert not source.offsets
-    processes.run([BINARY, "import", "books", dashboard, store], KEY)
+    processes.run([BINARY, "import", "books", dashboard, store, "--qdrant-api-key", KEY["QDRANT_API_KEY"]])
     assert_copied(Node(processes, store), source)
 
 

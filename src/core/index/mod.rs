@@ -29,6 +29,7 @@ mod sorted;
 mod sparse;
 pub mod tenants;
 mod term;
+mod term_top;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -50,6 +51,7 @@ pub use select::{Selection, Sources, split};
 pub use sorted::{ColumnRead, ColumnValues, NumberRange, RangeFilter, SortedColumn, split_ranges};
 pub use sparse::{SparseCounts, SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
 pub use term::value_of_number;
+pub use term_top::{TermOrder, TermTop};
 pub use text::{
     Addend, Corpus, LocatedTerms, Occurrences, Postings, Scorer, Term, TermInfos, TextDetail,
     TextDraft, TextInMemory, TextIndex, TextSection, build_text, near_best, verify_positions,

@@ -14,6 +14,8 @@ use crate::models::mock::{KEY, Provider};
 const OTHER_OPTIONS: &str = "--namespace --url --ca-cert --client-cert --client-key --api-key --storage-url --config --set --help --version";
 /// The options that `watch.rs` tries.
 const FOLLOWING_OPTIONS: &str = "--watch --git";
+/// The options that `tests/qdrant/test_import.py` tries.
+const COLLECTION_OPTIONS: &str = "--qdrant-api-key";
 
 /// The arguments of a first import of each kind.
 const TEXT: &str = "notes --embed text";
@@ -124,7 +126,12 @@ fn every_option_is_tried() {
         .map(|effect| effect.0)
         .chain(COMMON_EFFECTS.iter().map(|effect| effect.0));
     let tried = effects
-        .chain([OTHER_OPTIONS, FOLLOWING_OPTIONS, "--embed --model"])
+        .chain([
+            OTHER_OPTIONS,
+            FOLLOWING_OPTIONS,
+            COLLECTION_OPTIONS,
+            "--embed --model",
+        ])
         .flat_map(str::split_whitespace);
     assert_eq!(options, tried.filter(is_option).collect());
 }

@@ -26,7 +26,7 @@ use super::score::BoundScore;
 use super::tiers::BoundTiers;
 use crate::error::{Error, Result};
 use crate::filter::{Columns, RowMask, Target};
-use crate::index::{IndexCoverage, Lookup, TopKey};
+use crate::index::{IndexCoverage, Lookup, TermOrder, TopKey};
 use crate::rows::sparse;
 use crate::types::{AttrId, AttributeType, DocId, NamespaceSchema, ScalarType, Value, limits};
 
@@ -144,6 +144,14 @@ impl BoundOrder {
             }
         }
         Some(top_keys)
+    }
+
+    /// The attribute whose terms give the order, if it is by a path into JSON and nothing else.
+    pub fn by_terms(&self) -> Option<(AttrId, TermOrder)> {
+        match &self.by {
+            OrderBy::Score(score) if self.per.is_none() && self.tiers.is_none() => score.by_terms(),
+            _ => None,
+        }
     }
 
     /// The score, if it has a text clause.

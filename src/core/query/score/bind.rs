@@ -11,6 +11,7 @@ use crate::query::request::{Curve, OrderKey, ScoreExpr};
 use crate::rows::raw;
 use crate::types::document::RawValue;
 use crate::types::geo::GeoPoint;
+use crate::types::json::terms_name;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value};
 
 /// The properties of an expression's values that validation needs.
@@ -189,6 +190,7 @@ fn bind_path(name: &str, measure: Measure, schema: &NamespaceSchema) -> Result<O
     Ok(place.and_then(|(attribute, path)| {
         Some(Node::Json(PathScore {
             attr: schema.get(attribute)?.id,
+            terms_attr: schema.get(&terms_name(attribute)).map(|terms| terms.id),
             path,
             measure,
         }))

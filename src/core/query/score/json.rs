@@ -3,7 +3,8 @@
 use arrow_array::RecordBatch;
 use serde_json::Value as Json;
 
-use crate::rows::json::{microseconds, value_at};
+use crate::index::TermOrder;
+use crate::rows::json::{microseconds, tag, term_prefix, value_at};
 use crate::types::AttrId;
 use crate::types::geo::GeoPoint;
 use crate::types::json::JsonPath;
@@ -23,11 +24,31 @@ pub(super) enum Measure {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct PathScore {
     pub(super) attr: AttrId,
+    /// The attribute with the terms, if the JSON is filterable.
+    pub(super) terms_attr: Option<AttrId>,
     pub(super) path: JsonPath,
     pub(super) measure: Measure,
 }
 
 impl PathScore {
+    /// The same order by the terms of an attribute; `None` if it is no order, or the path has no terms.
+    pub(super) fn by_terms(&self) -> Option<(AttrId, TermOrder)> {
+        let Measure::Order { descending } = self.measure else {
+            return None;
+        };
+        let prefix = term_prefix(&self.path)?;
+        let prefixes = [tag::NUMBER, tag::TIME]
+            .map(|tag| format!("{prefix}{tag}"))
+            .into();
+        Some((
+            self.terms_attr?,
+            TermOrder {
+                prefixes,
+                descending,
+            },
+        ))
+    }
+
     /// NaN stands for a missing value.
     pub(super) fn eval(&self, batch: &RecordBatch) -> Vec<f64> {
         let score = |row| self.of(&value_at(batch, self.attr, row).unwrap_or_default());

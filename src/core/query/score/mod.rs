@@ -23,6 +23,7 @@ use super::late_interaction::LateInteraction;
 use super::request::Curve;
 use crate::error::cancellation::checkpoint;
 use crate::filter::{self, BoundFilter, Columns, RowMask};
+use crate::index::TermOrder;
 use crate::rows::{self, ScalarColumn, SparseColumn, sparse};
 use crate::types::AttrId;
 
@@ -101,6 +102,14 @@ impl BoundScore {
                 ..
             })
         )
+    }
+
+    /// The same order by the terms of an attribute, if it sorts by a path that has terms.
+    pub(super) fn by_terms(&self) -> Option<(AttrId, TermOrder)> {
+        match &self.root {
+            Node::Json(score) => score.by_terms(),
+            _ => None,
+        }
     }
 
     /// Whether it is a product of sparse vectors that also matches at 0 or less.

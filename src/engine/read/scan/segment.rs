@@ -11,7 +11,7 @@ use super::top::{SegmentTop, SortedRow, top_of_batch};
 use crate::error::Result;
 use crate::filter::{BoundFilter, RowMask, Verdict};
 use crate::format::segment::{Footer, RowOrder};
-use crate::index::{ColumnTop, IndexCoverage, SparseTop, TopKey};
+use crate::index::{ColumnTop, IndexCoverage, SparseTop, TermTop, TopKey};
 use crate::namespace::with_segment_context;
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, cut};
@@ -99,7 +99,11 @@ async fn top_rows(
     {
         return Ok(sorted_rows);
     }
-    let leading_rows = leading_rows.map(|leading_rows| leading_rows.rows);
+    let leading_rows = match (leading_rows, filter) {
+        (Some(leading_rows), _) => Some(leading_rows.rows),
+        (None, None) => candidates_by_terms(part, order, k).await?,
+        (None, Some(_)) => None,
+    };
     // Only the result rows are read, however large the segment.
     let purpose = match leading_rows {
         Some(_) => &Purpose::Rows,
@@ -251,6 +255,25 @@ async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<
         rows: rows.iter().map(|top| top.row).collect(),
         values: rows.into_iter().map(|top| top.values).collect(),
     }))
+}
+
+/// Returns a few live rows, ascending, that include the top `k`, if the terms of a JSON attribute tell them.
+async fn candidates_by_terms(
+    part: &Part,
+    order: &BoundOrder,
+    k: usize,
+) -> Result<Option<Arc<[u32]>>> {
+    let Some((attr, order)) = order.by_terms() else {
+        return Ok(None);
+    };
+    let IndexCoverage::By(index) = part.reader.footer().await?.indexed(attr) else {
+        return Ok(None);
+    };
+    let Some(top) = TermTop::new(index, &order, Arc::clone(&part.live_mask), k) else {
+        return Ok(None);
+    };
+    let index_result = part.reader.run_rounds(top, &part.scan).await;
+    Ok(part.or_fall_back(index_result)?.map(Arc::from))
 }
 
 /// Returns the numbers, ascending, of the top `k` live rows by sparse dot product, if posting lists are available.
