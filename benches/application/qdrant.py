@@ -32,6 +32,8 @@ COLLECTION = f"{COLLECTIONS}/{NAME}"
 LISTENER = {"qdrant.listen": "127.0.0.1:0"}
 SMALL_POINTS = 200
 SMALL_DIMS = 768
+# The defaults of a container with 1 GiB.
+SMALL_MEMORY = {"cache.memory": "512MiB", "tail.node_size": "256MiB", "query.memory": "256MiB"}
 
 
 def request(query: Query) -> tuple[str, str, str]:
@@ -133,7 +135,7 @@ def many(given: argparse.Namespace) -> str:
     settings, peaks = json.dumps({"vectors": {"size": SMALL_DIMS, "distance": "Cosine"}}), []
     with tempfile.TemporaryDirectory() as home:
         for is_new in (True, False):
-            with Server(given.server, home, LISTENER | dict(given.set)) as server:
+            with Server(given.server, home, LISTENER | SMALL_MEMORY | dict(given.set)) as server:
                 for number in range(given.collections if is_new else 0):
                     server.client.ask("PUT", f"{COLLECTIONS}/c{number}", settings)
                     server.client.ask("PUT", f"{COLLECTIONS}/c{number}/points", batch)
