@@ -292,8 +292,11 @@ async fn order_from_the_index_equals_that_from_the_values() {
     let mut rig = Rig::new();
     let row = |id| json!({"id": id, "group": id % 40, "meta": sorted_value(id), "plain": sorted_value(id)});
     let schema = json!({"meta": "json", "plain": {"type": "json", "filterable": false}});
-    rig.write(json!({"schema": schema, "upsert_rows": Value::from_iter((0..6_000).map(row))}))
-        .await;
+    for start in (0..6_000).step_by(1_500) {
+        let rows = Value::from_iter((start..start + 1_500).map(row));
+        rig.write(json!({"schema": schema, "upsert_rows": rows}))
+            .await;
+    }
     rig.write(json!({"deletes": Value::from_iter((0..6_000).step_by(11))}))
         .await;
     let cases = [

@@ -183,8 +183,8 @@ class Pair:
         self.compare_ids(*self.draws.filter())
 
     def compare_ids(self, ours, theirs):
-        found = self.server.call("POST", "/points/scroll", {"filter": ours, "limit": 100, "with_payload": False})
-        expected = self.shard.scroll(edge.ScrollRequest(limit=100, filter=theirs, with_payload=False))[0]
+        found = self.server.call("POST", "/points/scroll", {"filter": ours, "limit": 999, "with_payload": False})
+        expected = self.shard.scroll(edge.ScrollRequest(limit=999, filter=theirs, with_payload=False))[0]
         assert [point["id"] for point in found["points"]] == [id_of(point) for point in expected], ours
 
     def query(self):
@@ -244,3 +244,16 @@ def test_text_is_matched_by_the_options_of_its_index(processes, options):
         condition = edge.FieldCondition("text", match=build(text))
         pair.compare_ids({"must": {"key": "text", "match": {name: text}}}, edge.Filter(must=[condition]))
     pair.shard.close()
+
+
+def test_texts_are_times_in_the_same_forms(processes):
+    pair = Pair(processes)
+    dates = ["2020-01-02", " 2020-1-2", "20-1-2", "20200102", "2020-02-30"]
+    clocks = ["", " ", "T05", "T05:25", " 5:25:43", "t05:25:43", "T05:25:43.1234567", " 05:25:43,5", " 23:59:60"]
+    zones = ["", "Z", "z", " UTC", "+07", "-0400", " -0400", "  +07:00", " +07", " CET"]
+    payloads = [{"at": date + clock + zone} for date in dates for clock in clocks for zone in zones]
+    pair.server.call("PUT", "/points", {"batch": {"ids": [*range(len(payloads))], "vectors": {}, "payloads": payloads}})
+    pair.shard.update(edge.UpdateOperation.upsert_points([edge.Point(id, {}, p) for id, p in enumerate(payloads)]))
+    for start in ["0001-01-01", *(f"2020-01-02 {hour:02}:25:43.1 UTC" for hour in (0, 5, 9, 23))]:
+        condition = edge.FieldCondition("at", range=edge.RangeDateTime(gte=start))
+        pair.compare_ids({"must": {"key": "at", "range": {"gte": start}}}, edge.Filter(must=[condition]))

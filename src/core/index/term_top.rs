@@ -176,7 +176,7 @@ impl TermTop {
                 let count = entry.count;
                 match entry.list {
                     List::Inline(bytes) => postings::each_varint(bytes, count, |row| {
-                        if self.is_candidate(row) {
+                        if self.candidates.contains(row) {
                             terms.push((digits, Holders::Row(row)));
                         }
                         Ok(())
@@ -194,10 +194,6 @@ impl TermTop {
         walk.unread_blocks = unread;
         walk.window_blocks = walk.window_blocks.saturating_mul(WINDOW_GROWTH);
         Ok(true)
-    }
-
-    fn is_candidate(&self, row: usize) -> bool {
-        row < self.candidates.len() && self.candidates.contains(row)
     }
 
     fn candidates_in(&self, list: &StoredList, pages: &Pages) -> Result<Vec<usize>> {
@@ -219,7 +215,7 @@ impl TermTop {
             )?;
             rows.extend(RowMask::from_words(words, n_rows).iter());
         }
-        rows.retain(|row| self.is_candidate(*row));
+        rows.retain(|row| self.candidates.contains(*row));
         Ok(rows)
     }
 

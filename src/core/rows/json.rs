@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, RecordBatch};
+use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime};
 use serde_json::{Map, Value as Json};
 
 use super::build::ColumnBuilder;
-use super::{layout, raw};
+use super::layout;
 use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::types::document::RawValue;
@@ -96,20 +97,42 @@ pub fn z_order([row, column]: [u32; 2]) -> u64 {
     })
 }
 
-/// Parses a date or a time to microseconds since the epoch.
+/// Parses a date or a time to microseconds since the epoch. The forms are those that Qdrant takes, so that its filters match the same.
 pub fn microseconds(text: &str) -> Option<i64> {
-    let milliseconds = raw::datetime(text)?.0;
-    let fraction = text
-        .split_once(['.', ','])
-        .map_or("", |(_, fraction)| fraction);
-    let digits = fraction
-        .bytes()
-        .take_while(u8::is_ascii_digit)
-        .skip(3)
-        .chain(*b"000");
-    Some(digits.take(3).fold(milliseconds, |sum, digit| {
-        sum * 10 + i64::from(digit - b'0')
-    }))
+    const WITH_ZONE: [&str; 2] = ["%Y-%m-%dT%H:%M:%S%.f%#z", "%Y-%m-%d %H:%M:%S%.f%#z"];
+    const IN_UTC: [&str; 4] = [
+        "%Y-%m-%dT%H:%M:%S%.f",
+        "%Y-%m-%d %H:%M:%S%.f",
+        "%Y-%m-%dT%H:%M",
+        "%Y-%m-%d %H:%M",
+    ];
+    // Every text of a document comes here, and few begin with a year.
+    let unsigned = text.trim_start().trim_start_matches(['+', '-']);
+    if !unsigned
+        .trim_start_matches(|letter: char| letter.is_ascii_digit())
+        .starts_with('-')
+    {
+        return None;
+    }
+    let zoned_time = text.parse::<DateTime<FixedOffset>>().ok();
+    let zoned_time = zoned_time.or_else(|| {
+        WITH_ZONE
+            .iter()
+            .find_map(|form| DateTime::parse_from_str(text, form).ok())
+    });
+    let time = zoned_time
+        .map(|time| time.naive_utc())
+        .or_else(|| {
+            IN_UTC
+                .iter()
+                .find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())
+        })
+        .or_else(|| {
+            NaiveDate::parse_from_str(text, "%Y-%m-%d")
+                .ok()?
+                .and_hms_opt(0, 0, 0)
+        })?;
+    Some(time.and_utc().timestamp_micros())
 }
 
 #[derive(Default)]
