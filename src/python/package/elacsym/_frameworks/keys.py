@@ -17,6 +17,9 @@ def encode(key: str, value: Any) -> Any:
     if key.startswith(("clock:", "instant:")):
         # JSON orders numbers as floats, which cannot tell all microseconds apart.
         return f"t{value + 2**63:020}"
+    if isinstance(value, list | tuple) and not value:
+        # In JSON an empty list counts as missing. No digest is empty.
+        return [""]
     return value + 0.0 if isinstance(value, float) else value
 
 
