@@ -225,13 +225,17 @@ def test_random_requests_equal_qdrants_engine(processes):
         {"tokenizer": "whitespace", "lowercase": False},
         {"tokenizer": "prefix", "min_token_len": 2, "max_token_len": 4},
         {"tokenizer": "word", "stopwords": {"custom": ["The", "a"]}},
+        {"tokenizer": "whitespace", "stopwords": "english"},
     ],
 )
 def test_text_is_matched_by_the_options_of_its_index(processes, options):
     pair, words = Pair(processes), ["a", "the", "The", "red", "Redder", "reddest", "re", "red-fox", "fox", "été"]
     pair.server.call("PUT", "/index", {"field_name": "text", "field_schema": {"type": "text"} | options})
     theirs = options | {"tokenizer": getattr(edge.TokenizerType, options["tokenizer"].title()), "phrase_matching": True}
-    if "stopwords" in options:
+    if options.get("stopwords") == "english":
+        theirs["stopwords"] = edge.Language.English
+        words += ["it's", "we're"]
+    elif "stopwords" in options:
         theirs["stopwords"] = edge.StopwordsSet(custom=set(options["stopwords"]["custom"]))
     pair.shard.update(edge.UpdateOperation.create_field_index("text", edge.TextIndexParams(**theirs)))
     payloads = [{"text": " ".join(pair.draws.choices(words, k=3))} for _ in range(50)]

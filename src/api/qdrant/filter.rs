@@ -50,6 +50,8 @@ const DEPTH_MAX: usize = limits::FILTER_DEPTH_MAX / 3;
 #[derive(Debug, Clone)]
 pub(super) struct Context {
     pub(super) spaces: Vec<Space>,
+    /// The paths with a payload index.
+    pub(super) indexed_paths: Vec<String>,
     /// By the text of their paths.
     pub(super) text_indexes: BTreeMap<String, TextIndex>,
 }

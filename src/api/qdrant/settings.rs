@@ -79,6 +79,21 @@ fn merge(settings: &mut Value, change: &Value) {
     }
 }
 
+/// Every path is indexed, so the rules against filters without an index always hold. The other rules are not enforced.
+fn check_strict_mode(config: &Field<'_>) -> Result<()> {
+    let rules = config.object()?.iter();
+    let rules = rules.filter(|(name, value)| *name != "enabled" && !value.is_null());
+    let rules = Vec::from_iter(rules.map(|(name, _)| name));
+    // Over gRPC, no rule arrives here.
+    let is_met = !rules.is_empty() && rules.iter().all(|name| name.starts_with("unindexed_filtering_"));
+    if config.value["enabled"] == true && !is_met {
+        return Err(unsupported(
+            "the limits of strict mode: set the quotas of the namespace instead",
+        ));
+    }
+    Ok(())
+}
+
 /// The settings of a request, in the form of a description.
 fn settings_of(request: &Field<'_>) -> Result<Value> {
     if request
@@ -89,14 +104,7 @@ fn settings_of(request: &Field<'_>) -> Result<Value> {
             "`sharding_method` custom: filter by a key of the payload instead",
         ));
     }
-    if request
-        .get("strict_mode_config")
-        .is_some_and(|config| config.value["enabled"] == true)
-    {
-        return Err(unsupported(
-            "strict mode: set the quotas of the namespace instead",
-        ));
-    }
+    request.optional("strict_mode_config", check_strict_mode)?;
     if let Some(hnsw) = request.get("hnsw_config") {
         hnsw.optional("ef_construct", Field::positive_count)?;
     }
@@ -276,8 +284,13 @@ impl Collection {
                 (params["type"] == "text").then(|| TextIndex::parse(&Field::root(&params)))?;
             Some((path.to_string(), index.ok()?))
         };
+        let indexed_path = |name: &String| {
+            let path = JsonPath::parse(name.strip_prefix(INDEX_PREFIX)?).ok()?;
+            Some(path.to_string())
+        };
         Context {
             spaces: self.spaces.clone(),
+            indexed_paths: self.schema.annotations.keys().filter_map(indexed_path).collect(),
             text_indexes: self
                 .schema
                 .annotations

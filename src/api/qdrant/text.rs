@@ -2,6 +2,8 @@
 
 use super::field::{Field, unsupported};
 use crate::error::Result;
+use crate::text::listed_stop_words;
+use crate::types::Language;
 use crate::types::filter::{JsonTest, TokenOp, WordRules};
 
 /// The options of the text index at a path. Without an index, words are whole and in any case.
@@ -12,25 +14,39 @@ pub(super) struct TextIndex {
     is_multilingual: bool,
 }
 
+/// Qdrant's lists of stop words are those of NLTK too, but its English one is older and lacks these.
+const NEWER_ENGLISH_WORDS: &str = "he'd he'll he's i'd i'll i'm i've it'd it'll she'd she'll they'd they'll they're they've we'd we'll we're we've";
+
+fn words_of_language<'a>(name: &Field<'_>) -> Result<Vec<&'a str>> {
+    let (language, words) = listed_stop_words(name.text()?).ok_or_else(|| {
+        unsupported(format_args!(
+            "the `stopwords` of the language {:.100}: list them in `custom`",
+            name.value.to_string()
+        ))
+    })?;
+    let is_newer = |word: &str| {
+        language == Language::English && NEWER_ENGLISH_WORDS.split(' ').any(|newer| newer == word)
+    };
+    Ok(words.iter().copied().filter(|word| !is_newer(word)).collect())
+}
+
+fn stop_words<'a>(field: &Field<'a>) -> Result<Vec<&'a str>> {
+    if field.value.is_string() {
+        return words_of_language(field);
+    }
+    let mut words = field.several("custom", Field::text)?;
+    words.extend(field.several("languages", words_of_language)?.concat());
+    Ok(words)
+}
+
 impl TextIndex {
-    /// Errors: `InvalidRequest`, also for the options that depend on Qdrant's own lists and rules.
+    /// Errors: `InvalidRequest`, also for the options that depend on Qdrant's own rules.
     pub(super) fn parse(params: &Field<'_>) -> Result<Self> {
-        let stop_words = params.get("stopwords");
-        let has_language = |words: &Field<'_>| {
-            words.value.is_string()
-                || words.value["languages"]
-                    .as_array()
-                    .is_some_and(|names| !names.is_empty())
-        };
         let missing_options = [
             ("`stemmer`", params.get("stemmer").is_some()),
             (
                 "`ascii_folding`",
                 params.optional("ascii_folding", Field::flag)? == Some(true),
-            ),
-            (
-                "the `stopwords` of a language",
-                stop_words.as_ref().is_some_and(has_language),
             ),
         ];
         if let Some((option, _)) = missing_options.into_iter().find(|(_, is_set)| *is_set) {
@@ -45,17 +61,14 @@ impl TextIndex {
         // Qdrant's multilingual tokenizer has only lower case.
         let keeps_case = params.optional("lowercase", Field::flag)? == Some(false)
             && tokenizer != Some("multilingual");
-        let spelling = |word: &Field<'_>| {
-            word.text().map(|word| {
-                if keeps_case {
-                    word.to_owned()
-                } else {
-                    word.to_lowercase()
-                }
-            })
+        let stop_words = params.optional("stopwords", stop_words)?.into_iter().flatten();
+        let spelling = |word: &str| {
+            if keeps_case {
+                word.to_owned()
+            } else {
+                word.to_lowercase()
+            }
         };
-        let stop_words =
-            stop_words.map_or(Ok(Vec::new()), |words| words.several("custom", spelling))?;
         Ok(Self {
             rules: WordRules {
                 keeps_punctuation: tokenizer == Some("whitespace"),
@@ -63,7 +76,7 @@ impl TextIndex {
                 matches_prefixes: tokenizer == Some("prefix"),
                 min_chars: params.optional("min_token_len", Field::count)?.unwrap_or(0),
                 max_chars: params.optional("max_token_len", Field::count)?,
-                stop_words: stop_words.into_iter().collect(),
+                stop_words: stop_words.map(spelling).collect(),
                 looks_inside: false,
             },
             is_multilingual: tokenizer == Some("multilingual"),

@@ -28,4 +28,4 @@ pub use highlight::{
     Fragment, FragmentBy, FragmentOffsets, HighlightOptions, HighlightTerms, OffsetUnit, highlight,
 };
 pub use query::{TextQueryError, analyze_query, parse};
-pub use stopwords::is_stop_word;
+pub use stopwords::{is_stop_word, listed_stop_words};

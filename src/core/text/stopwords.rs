@@ -57,6 +57,14 @@ pub fn is_stop_word(analysis: &Analysis, word: &str) -> bool {
     Stopwords::of(analysis).contains(word)
 }
 
+/// The whole list of the language with this name or code, as it is spelled there.
+pub fn listed_stop_words(name: &str) -> Option<(Language, &'static [&'static str])> {
+    let language = Language::ALL
+        .into_iter()
+        .find(|language| [language.name(), code(*language)].contains(&name))?;
+    Some((language, stop_words::get(code(language))))
+}
+
 fn code(language: Language) -> &'static str {
     match language {
         Language::Arabic => "ar",

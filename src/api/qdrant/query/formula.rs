@@ -62,6 +62,8 @@ enum Expression {
         path: JsonPath,
         measure: Measure,
         default: Value,
+        /// Qdrant reads an indexed path from its index, which has no nulls.
+        skips_null: bool,
     },
     /// 1 if the condition with this number holds, else 0.
     Condition(usize),
@@ -84,6 +86,7 @@ enum Expression {
 pub(super) struct Formula {
     root: Expression,
     conditions: Vec<Filter>,
+    pub(super) reads_payload: bool,
 }
 
 struct Parser<'a> {
@@ -91,17 +94,21 @@ struct Parser<'a> {
     context: &'a Context,
     n_lists: usize,
     conditions: Vec<Filter>,
+    reads_payload: bool,
     n_nodes: usize,
     depth: usize,
 }
 
 impl Parser<'_> {
-    fn variable(&self, field: &Field<'_>, measure: Measure) -> Result<Expression> {
+    fn variable(&mut self, field: &Field<'_>, measure: Measure) -> Result<Expression> {
         let name = field.text()?;
         let Some(rest) = name.strip_prefix("$score") else {
+            let path = field.json_path()?;
+            self.reads_payload = true;
             return Ok(Expression::Payload {
                 name: name.to_owned(),
-                path: field.json_path()?,
+                skips_null: self.context.indexed_paths.contains(&path.to_string()),
+                path,
                 measure,
                 default: self.defaults[name].clone(),
             });
@@ -247,10 +254,11 @@ impl Expression {
                 path,
                 measure,
                 default,
+                skips_null,
             } => {
                 let value = match Vec::from_iter(
                     path.elements(&inputs.payload)
-                        .filter(|value| !value.is_null()),
+                        .filter(|value| !(*skips_null && value.is_null())),
                 )[..]
                 {
                     [] => default,
@@ -325,6 +333,7 @@ impl Formula {
             context,
             n_lists: n_lists.max(1),
             conditions: Vec::new(),
+            reads_payload: false,
             n_nodes: 0,
             depth: 0,
         };
@@ -332,6 +341,7 @@ impl Formula {
         Ok(Self {
             root,
             conditions: parser.conditions,
+            reads_payload: parser.reads_payload,
         })
     }
 

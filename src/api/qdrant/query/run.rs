@@ -276,8 +276,9 @@ impl Scope<'_> {
         lists: Vec<Vec<(PointId, f64)>>,
     ) -> Result<BTreeMap<PointId, f64>> {
         let collection = self.collection;
+        let attributes = Vec::from_iter(formula.reads_payload.then(|| PAYLOAD.to_owned()));
         let rows = collection
-            .first_rows(self.filter.clone(), usize::MAX, &[PAYLOAD.to_owned()])
+            .first_rows(self.filter.clone(), usize::MAX, &attributes)
             .await?;
         let mut matches = Vec::new();
         for condition in formula.conditions() {
