@@ -117,12 +117,16 @@ impl Simulation {
             self.world.count("JSON filtered");
             let has_number = json!(["j.n", "Gte", 0]);
             for (direction, sign) in [("asc", 1), ("desc", -1)] {
-                let rows = ask(json!({"rank_by": ["j.n", direction], "filters": has_number, "limit": 2})).await?;
+                let rows =
+                    ask(json!({"rank_by": ["j.n", direction], "filters": has_number, "limit": 2}))
+                        .await?;
                 let mut expected = values(JSON);
-                expected.sort_by_key(|(_, value)| sign * *value as i64);
+                expected.sort_by_key(|(_, value)| sign * *value);
                 let expected = expected.iter().take(2).map(|(id, _)| Some(*id));
                 if !expected.eq(rows.iter().map(|row| row["id"].as_u64())) {
-                    return Err(format!("`j.n` {direction} in `{name}` among {documents:?}: {rows:?}"));
+                    return Err(format!(
+                        "`j.n` {direction} in `{name}` among {documents:?}: {rows:?}"
+                    ));
                 }
             }
         }

@@ -54,7 +54,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("wire",             "BASE config runtime models text filter query format fleet engine files access tenancy"),
     ("import",           "BASE config runtime query engine db files tenancy wire"),
     ("service",          "BASE ENGINE config telemetry runtime models query format fleet access tenancy wire import"),
-    ("qdrant",           "BASE runtime rows query engine tenancy wire service"),
+    ("qdrant",           "BASE runtime rows text query engine tenancy wire service"),
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
     ("mcp",              "BASE config telemetry chunks tenancy wire service"),

@@ -85,7 +85,10 @@ fn check_strict_mode(config: &Field<'_>) -> Result<()> {
     let rules = rules.filter(|(name, value)| *name != "enabled" && !value.is_null());
     let rules = Vec::from_iter(rules.map(|(name, _)| name));
     // Over gRPC, no rule arrives here.
-    let is_met = !rules.is_empty() && rules.iter().all(|name| name.starts_with("unindexed_filtering_"));
+    let is_met = !rules.is_empty()
+        && rules
+            .iter()
+            .all(|name| name.starts_with("unindexed_filtering_"));
     if config.value["enabled"] == true && !is_met {
         return Err(unsupported(
             "the limits of strict mode: set the quotas of the namespace instead",
@@ -290,7 +293,12 @@ impl Collection {
         };
         Context {
             spaces: self.spaces.clone(),
-            indexed_paths: self.schema.annotations.keys().filter_map(indexed_path).collect(),
+            indexed_paths: self
+                .schema
+                .annotations
+                .keys()
+                .filter_map(indexed_path)
+                .collect(),
             text_indexes: self
                 .schema
                 .annotations

@@ -27,7 +27,11 @@ fn words_of_language<'a>(name: &Field<'_>) -> Result<Vec<&'a str>> {
     let is_newer = |word: &str| {
         language == Language::English && NEWER_ENGLISH_WORDS.split(' ').any(|newer| newer == word)
     };
-    Ok(words.iter().copied().filter(|word| !is_newer(word)).collect())
+    Ok(words
+        .iter()
+        .copied()
+        .filter(|word| !is_newer(word))
+        .collect())
 }
 
 fn stop_words<'a>(field: &Field<'a>) -> Result<Vec<&'a str>> {
@@ -61,7 +65,10 @@ impl TextIndex {
         // Qdrant's multilingual tokenizer has only lower case.
         let keeps_case = params.optional("lowercase", Field::flag)? == Some(false)
             && tokenizer != Some("multilingual");
-        let stop_words = params.optional("stopwords", stop_words)?.into_iter().flatten();
+        let stop_words = params
+            .optional("stopwords", stop_words)?
+            .into_iter()
+            .flatten();
         let spelling = |word: &str| {
             if keeps_case {
                 word.to_owned()

@@ -104,9 +104,8 @@ impl OrderBy {
                 .await?;
             let order = self.clone();
             let hits = move || {
-                Ok(order
-                    .is_exact(&rows)
-                    .then(|| order.hits(&rows, limit, repeats_points)))
+                let (hits, is_exact) = order.hits(&rows, limit, repeats_points);
+                Ok(is_exact.then_some(hits))
             };
             if let Some(hits) = collection.compute(hits).await? {
                 return Ok(hits);
@@ -147,7 +146,7 @@ impl OrderBy {
         );
         let order = self.clone();
         collection
-            .compute(move || Ok(order.hits(&rows, limit, repeats_points)))
+            .compute(move || Ok(order.hits(&rows, limit, repeats_points).0))
             .await
     }
 
@@ -165,19 +164,13 @@ impl OrderBy {
         best_rows(collection, query, attributes).await
     }
 
-    /// Whether the engine has sorted each of these rows by a value that counts.
-    fn is_exact(&self, rows: &[Row]) -> bool {
-        rows.iter().all(|row| {
-            let payload = payload_of(row);
-            let n_values = self.values(&payload).len();
-            n_values > 0 && n_values == self.path.elements(&payload).count()
-        })
-    }
-
-    fn hits(&self, rows: &[Row], limit: usize, repeats_points: bool) -> Vec<Hit> {
-        let mut places = Vec::new();
+    /// The first hits, and whether the engine has sorted each of the rows by a value that counts.
+    fn hits(&self, rows: &[Row], limit: usize, repeats_points: bool) -> (Vec<Hit>, bool) {
+        let (mut places, mut is_exact) = (Vec::new(), true);
         for (position, row) in rows.iter().enumerate() {
-            let mut values = self.values(&payload_of(row));
+            let payload = payload_of(row);
+            let mut values = self.values(&payload);
+            is_exact &= !values.is_empty() && values.len() == self.path.elements(&payload).count();
             values.sort_by_key(|value| self.rank(value));
             values.dedup();
             values.truncate(if repeats_points { limit } else { 1 });
@@ -188,7 +181,7 @@ impl OrderBy {
             order_value: Some(value),
             ..Hit::new(rows[position].clone(), NO_SCORE)
         };
-        places.into_iter().take(limit).map(hit).collect()
+        (places.into_iter().take(limit).map(hit).collect(), is_exact)
     }
 
     fn rank(&self, value: &Value) -> u64 {
