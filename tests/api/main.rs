@@ -56,6 +56,7 @@ mod models;
 mod nested;
 mod openapi;
 mod places;
+mod positions;
 mod ranking;
 mod recall;
 mod referee;

@@ -201,12 +201,7 @@ pub(crate) fn state() -> State {
         batches: VecDeque::from([(WalSeq(2), BATCH)]),
         batches_from: WalSeq(1),
         keyed: VecDeque::from([(WalSeq(2), keyed())]),
-        restored: None,
-        slot_hash: None,
-        parent: None,
-        reset_at: None,
-        loaded_at: None,
-        snapshots: Default::default(),
+        ..State::initial(Rotation::default())
     }
 }
 
@@ -344,6 +339,7 @@ pub(crate) fn write_slot() -> Slot {
             schema: Some(Arc::new(schema)),
             authors: Vec::new(),
             load: None,
+            positions: Default::default(),
         }),
         effects: Effects {
             upserts: Some(upserts),

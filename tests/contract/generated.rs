@@ -14,10 +14,9 @@ const FILES: [&str; 3] = [
 const FOLDER: &str = "../../src/server/grpc/generated";
 
 /// Messages whose fields are those of an object in a JSON request, and in a JSON response. The server converts them by name.
-const IN_REQUESTS: &str =
-    "Consistency Facet FullTextSearch LimitPer Point Quotas Search .vecstore.NamespaceQuotas";
+const IN_REQUESTS: &str = "Consistency Facet FullTextSearch LimitPer Point PositionChange Quotas Search SourcePosition .vecstore.NamespaceQuotas";
 const IN_RESPONSES: &str = "Alias AliasPage AttributeSchema BatchResponse BulkLoadResponse CompactResponse EstimateResponse FullTextSearch Key \
-    ListNamespacesResponse NamespaceDescription NamespaceSummary OperationError Quotas RowError Snapshot SnapshotList Tenant \
+    ListNamespacesResponse NamespaceDescription NamespaceSummary OperationError Quotas RowError Snapshot SnapshotList SourcePosition Tenant \
     TenantPage TenantStats Totals Traffic .vecstore.GetAggregateStatsResponse .vecstore.StatsResponse";
 
 pub(crate) fn descriptors() -> FileDescriptorSet {

@@ -119,6 +119,7 @@ fn deletions_of(ids: Ids) -> Deletions {
 
 fn write_entry(load: Option<Load>) -> Entry {
     Entry::Write(WriteEntry {
+        positions: Default::default(),
         batch: Id16(0),
         keyed: Vec::new(),
         schema: None,

@@ -212,6 +212,7 @@ fn written(batch: u8) -> Entry {
         schema: None,
         authors: Vec::new(),
         load: None,
+        positions: Default::default(),
     })
 }
 

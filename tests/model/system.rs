@@ -266,6 +266,7 @@ impl System {
             schema: None,
             authors: Vec::new(),
             load: None,
+            positions: Default::default(),
         })
     }
 

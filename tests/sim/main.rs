@@ -3,8 +3,8 @@
 //!
 //! The same seed gives the same trace. `ELACSYM_TEST_SEEDS=5000` runs more seeds, `ELACSYM_TEST_SEEDS=5000..10000` a slice,
 //! `ELACSYM_TEST_SEED=123` one, with its trace. Read `run.rs` first; `client/` has the workload, `laws.rs` and `linear.rs`
-//! the invariants, and `tests/harness` the nodes and faults. `names/`, `branches/`, `vectors.rs`, `loads.rs` and `tests/mixed`
-//! are separate simulations.
+//! the invariants, and `tests/harness` the nodes and faults. `names/`, `branches/`, `vectors.rs`, `loads.rs`,
+//! `positions.rs` and `tests/mixed` are separate simulations.
 
 #![allow(missing_docs, unreachable_pub)]
 
@@ -21,6 +21,7 @@ mod loads;
 mod names;
 mod objects;
 mod past;
+mod positions;
 mod register;
 mod run;
 mod servers;
@@ -177,6 +178,17 @@ fn distributed_loads_are_upserts_at_their_commit_and_leave_no_garbage() {
         LOAD_SEEDS,
         &loads::EVENTS,
         loads::simulate,
+    );
+}
+
+#[test]
+fn position_always_tells_the_documents_and_fences_a_second_consumer() {
+    run_seeds(
+        "sim",
+        "positions",
+        BRANCH_SEEDS,
+        &positions::EVENTS,
+        positions::simulate,
     );
 }
 

@@ -52,6 +52,9 @@ impl Tenant {
     ) -> Call<'_, Feed> {
         let mut request = request.into();
         self.perform(Action::Read, async move {
+            if let Some(successor) = self.await_position(&request).await? {
+                return successor.follow(request, resume_at).await;
+            }
             let mut follower = Follower {
                 _permit: self.begin_query(&mut request).await?,
                 tenant: self.clone(),

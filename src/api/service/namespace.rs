@@ -170,6 +170,8 @@ impl Tenant {
             bytes: 0,
             unindexed_rows: 0,
             unindexed_bytes: 0,
+            // A cursor may name documents that the key cannot see.
+            positions: Arc::default(),
             ..full_description
         })
     }

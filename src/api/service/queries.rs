@@ -1,5 +1,7 @@
 //! The queries of a tenant, under its row policy and its quotas.
 
+use std::sync::Arc;
+
 use futures::future::try_join_all;
 
 use super::Call;
@@ -9,11 +11,13 @@ use crate::engine::Estimate;
 use crate::error::{Code, Error, Result};
 use crate::query::embed::lacks_vectors;
 use crate::query::reply::{Coverage, QueryResponse, Row, SubqueryResult};
-use crate::query::request::{Query, QueryRequest};
+use crate::query::request::{Consistency, Query, QueryRequest};
 use crate::query::rerank::Rerank;
 use crate::runtime::Meter;
+use crate::runtime::clock::within_ms;
 use crate::tenancy::{QueryPermit, check_cost, check_result_count, check_results, relative_cost};
 use crate::types::document::RawValue;
+use crate::types::limits;
 use crate::types::nesting::Containers;
 use crate::types::operation::document_not_found;
 use crate::wire::query::body::QueryBody;
@@ -21,6 +25,10 @@ use crate::wire::query::export::{self, Export};
 
 /// Memory limit for parsing the query of an export.
 const EXPORT_QUERY_BYTES_MAX: u64 = 1 << 20;
+
+/// The growth of the pause between two polls for a position, and the longest pause, milliseconds.
+const POSITION_POLL_STEP_MS: u64 = 4;
+const POSITION_POLL_MS_MAX: u64 = 100;
 
 /// The claims of a running query on the quotas of its namespaces.
 #[derive(Debug)]
@@ -46,6 +54,9 @@ impl Tenant {
         request: &'a mut QueryRequest,
     ) -> Call<'a, QueryResponse> {
         self.perform(Action::Read, async move {
+            if let Some(successor) = self.await_position(request).await? {
+                return successor.query_in_place(request).await;
+            }
             let _permit = self.begin_query(request).await?;
             self.run(request).await
         })
@@ -58,6 +69,9 @@ impl Tenant {
             return self.query_in_place(&mut body.request);
         }
         self.perform(Action::Read, async move {
+            if let Some(successor) = self.await_position(&body.request).await? {
+                return successor.run_query(body).await;
+            }
             let (request, rerank) = (&mut body.request, body.rerank.as_ref());
             if body.disable_cache {
                 self.check(Action::Inspect)
@@ -123,6 +137,32 @@ impl Tenant {
             let to_columns = move || Export::new(&response, format);
             self.caller().encode_result(result_bytes, to_columns).await
         })
+    }
+
+    /// Waits for the position that a request names, if any, before it takes a permit. If its alias is switched meanwhile, as after
+    /// a new copy of a table, returns the new namespace. Errors: `Unavailable` after the time limit.
+    pub(super) async fn await_position(&self, request: &QueryRequest) -> Result<Option<Tenant>> {
+        let Consistency::PostgresLsn(lsn) = request.consistency else {
+            return Ok(None);
+        };
+        let mut positions = Arc::default();
+        let wait = async {
+            let mut pause_ms = 0;
+            loop {
+                let newest = self.engine().watch_positions(self.name(), pause_ms).await;
+                if let (Some(alias), Err(_)) = (self.alias(), self.confirm_alias()) {
+                    let successor = self.caller().enter(alias.clone(), Action::Read);
+                    return successor.await.map(Some);
+                }
+                positions = newest?;
+                if lsn.check_applied(&positions).is_ok() {
+                    return Ok(None);
+                }
+                pause_ms = (pause_ms + POSITION_POLL_STEP_MS).min(POSITION_POLL_MS_MAX);
+            }
+        };
+        let outcome = within_ms(limits::POSITION_WAIT_MS, Box::pin(wait)).await;
+        outcome.unwrap_or_else(|| lsn.check_applied(&positions).map(|()| None))
     }
 
     /// Checks the quotas of a query in each of its namespaces, where it counts as running while the permits are held.

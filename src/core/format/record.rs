@@ -174,6 +174,7 @@ impl Record for State {
 
     fn level(&self) -> u16 {
         let log_level = match (self.slot_hash, self.restored) {
+            _ if !self.positions.is_empty() => crate::types::position::LEVEL,
             _ if self.loaded_at.is_some() => crate::lsm::load::LEVEL,
             _ if self.level >= checkpoint::LEVEL.into() => checkpoint::LEVEL,
             (Some(_), _) => 3,

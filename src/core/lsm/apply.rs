@@ -12,7 +12,7 @@ use super::types::Rotation;
 use super::vector_index::{BuiltVectorIndex, remove_indexes};
 use super::{chain, invariant};
 use crate::error::{Error, Result};
-use crate::types::{NamespaceSchema, SlotName, Timestamp, WalSeq, limits};
+use crate::types::{NamespaceSchema, SlotName, Timestamp, WalSeq, limits, position};
 
 impl State {
     /// Applies the entry of slot `seq + 1`.
@@ -140,6 +140,9 @@ impl State {
         if outcome == ApplyOutcome::Effective {
             self.apply_schema(write.schema.as_ref());
             self.remember_keyed(seq, &write.keyed);
+            if !write.positions.is_empty() {
+                position::apply(Arc::make_mut(&mut self.positions), &write.positions);
+            }
         }
         outcome
     }
@@ -404,6 +407,8 @@ impl State {
         self.renumber_segments();
         self.claims.clear();
         self.merging.clear();
+        // A checkpoint has no positions, and the current ones would claim writes that are gone.
+        self.positions = Arc::default();
         self.reset();
         ApplyOutcome::Effective
     }

@@ -11,6 +11,7 @@ use super::segment::{DeletionUpdate, IndexUpdate, Segment, SegmentId};
 use super::segment_list;
 use super::types::{Link, MergeInput, Rotation};
 use super::vector_index::{self, BuiltVectorIndex};
+use crate::types::position::{self, Positions};
 use crate::types::sequence::hex16;
 use crate::types::{NamespaceSchema, Nonce, SlotName, Timestamp, WalSeq};
 
@@ -74,6 +75,9 @@ pub struct WriteEntry {
     /// The segments of a distributed load, which take effect before the rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<Box<Load>>,
+    /// The new positions in sources; an empty one is removed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub positions: Positions,
 }
 
 /// An API key and the part of a write entry that was sent with it.
@@ -267,6 +271,7 @@ impl Entry {
     /// The format level that a reader must support.
     pub fn level(&self) -> u16 {
         match self {
+            Self::Write(write) if !write.positions.is_empty() => position::LEVEL,
             Self::Write(WriteEntry {
                 load: Some(load), ..
             }) => load::LEVEL.max(vector_index::required_level(load.segments.iter())),

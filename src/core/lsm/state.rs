@@ -11,6 +11,7 @@ use super::segment::{Segment, SegmentId, VectorIndex};
 use super::settings;
 use super::types::Rotation;
 use super::vector_index::{distinct_objects, vector_index_files};
+use crate::types::position::Positions;
 use crate::types::settings::Settings;
 use crate::types::{NamespaceSchema, Nonce, ObjectRef, SlotHash, SlotName, Timestamp, WalSeq};
 
@@ -117,6 +118,9 @@ pub struct State {
     /// The position of the last distributed load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loaded_at: Option<WalSeq>,
+    /// The places up to which the documents have applied outside sources.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub positions: Arc<Positions>,
 }
 
 /// The outcome of applying an entry.
@@ -171,6 +175,7 @@ impl State {
             reset_at: None,
             snapshots: Arc::default(),
             loaded_at: None,
+            positions: Arc::default(),
         }
     }
 

@@ -117,6 +117,8 @@ pub enum Consistency {
         /// The sequence returned by a write.
         min_seq: WalSeq,
     },
+    /// Sees the transactions of a followed table up to this position. A server waits for it; the engine alone fails at once.
+    PostgresLsn(crate::types::position::Lsn),
 }
 
 /// The pagination mode of a query.

@@ -30,6 +30,8 @@ pub fn check_options(request: &QueryRequest) -> Result<()> {
         "a `seq` in `as_of`, which each counts for itself: give a `timestamp` or a `snapshot`"
     } else if matches!(request.consistency, Consistency::Session { .. }) {
         "the level `session`: use `strong`"
+    } else if matches!(request.consistency, Consistency::PostgresLsn(_)) {
+        "`postgres_lsn`: query each on its own"
     } else if request.allow_degraded {
         "`allow_degraded`"
     } else {

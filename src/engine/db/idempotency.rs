@@ -138,6 +138,9 @@ impl ContentHasher {
             batch.return_affected_ids,
         );
         self.add_text(&format!("{selection:?}{options:?}"));
+        if let Some(change) = &batch.position {
+            self.add_text(&serde_json::json!(change).to_string());
+        }
     }
 
     /// Sorts by name: a document that is built from a hash map has another order in each process.

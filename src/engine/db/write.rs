@@ -12,6 +12,7 @@ use crate::error::{Error, Fact, Result};
 use crate::filter::parse_condition;
 use crate::types::condition::Condition;
 use crate::types::document::RawValue;
+use crate::types::position::{Position, PositionChange};
 use crate::types::schema::validate_attribute_name;
 use crate::types::write::{
     CreateMode, DeleteByFilter, DocumentChanges, PatchByFilter, WriteBatch, WriteChanges,
@@ -147,6 +148,14 @@ impl Write {
     /// Lets the upserted and patched documents expire after so many seconds.
     pub fn ttl_seconds(mut self, seconds: u64) -> Self {
         self.batch.ttl_seconds = Some(seconds);
+        self
+    }
+
+    /// Commits a move within an outside source, such as a queue, with the write. Unless the namespace is at `from`, as its description
+    /// tells, the write fails with the code `PositionChanged`.
+    pub fn position(mut self, source: &str, from: Position, to: Position) -> Self {
+        let source = source.to_owned();
+        self.batch.position = Some(PositionChange { source, from, to });
         self
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 pub use crate::models::ModelState;
 use crate::namespace::Compaction;
+use crate::types::position::Positions;
 use crate::types::quota::Footprint;
 use crate::types::settings::Settings;
 use crate::types::{DistanceMetric, NamespaceName, NamespaceSchema, Timestamp, WalSeq};
@@ -32,6 +33,8 @@ pub struct Description {
     pub settings: Settings,
     /// The newest sequence.
     pub seq: WalSeq,
+    /// The positions in outside sources.
+    pub positions: Arc<Positions>,
 }
 
 /// Storage statistics of a namespace at one state.

@@ -259,6 +259,7 @@ impl Engine {
             last_write_at: view.state.written_at,
             settings: view.state.settings(),
             seq: view.seq,
+            positions: Arc::clone(&view.state.positions),
         })
     }
 

@@ -1,4 +1,6 @@
-//! Polls of a namespace for the followers of its change feed.
+//! Polls of a namespace, for the followers of its change feed and for queries that wait for a position.
+
+use std::sync::Arc;
 
 use super::Engine;
 use crate::boxed;
@@ -6,6 +8,7 @@ use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::query::request::AsOf;
 use crate::types::NamespaceName;
+use crate::types::position::Positions;
 
 /// The progress of a namespace. While it stays the same, no query has another result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +31,26 @@ impl Progress {
 }
 
 impl Engine {
+    /// The namespace's positions in its sources, at its next poll. Errors and cancel safety: as [`watch`](Self::watch).
+    #[boxed]
+    pub async fn watch_positions(
+        &self,
+        name: &NamespaceName,
+        interval_ms: u64,
+    ) -> Result<Arc<Positions>> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let view = self
+                .shared
+                .inspect_damage(namespace.next_poll(interval_ms).await);
+            Attempt::from_outcome(
+                namespace,
+                view.map(|view| Arc::clone(&view.state.positions)),
+            )
+        };
+        self.catalog.retry(name, attempt).await
+    }
+
     /// Waits for the namespace's next poll, at most `interval_ms` away. All who wait share its request to the store, and it counts
     /// as no query.
     ///

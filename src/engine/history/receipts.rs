@@ -43,6 +43,7 @@ pub(super) async fn void_receipts(
             schema: None,
             authors: Vec::new(),
             load: None,
+            positions: Default::default(),
         })))
     });
     void_commit.await.map(drop)

@@ -44,6 +44,15 @@ impl Namespace {
                 }
                 self.current_view().await
             }
+            Consistency::PostgresLsn(lsn) => {
+                let view = self.view();
+                if lsn.check_applied(&view.state.positions).is_ok() {
+                    return Ok(view);
+                }
+                let view = self.current_view().await?;
+                lsn.check_applied(&view.state.positions)?;
+                Ok(view)
+            }
             Consistency::Session { min_seq } => {
                 let view = self.view();
                 if view.seq >= min_seq {

@@ -53,7 +53,7 @@ use crate::namespace::{
     View, is_missing, not_found, not_retained, segment_in, while_proving,
 };
 use crate::query::reply::QueryResponse;
-use crate::query::request::QueryRequest;
+use crate::query::request::{Consistency, QueryRequest};
 use crate::store::StoreKind;
 use crate::types::NamespaceSchema;
 
@@ -80,7 +80,7 @@ type SpeculativeResult = Result<QueryResponse>;
 
 impl QueryRunner<'_> {
     /// Runs all subqueries on one state, at the requested consistency. `opened_view` is the view of a namespace that this request
-    /// opened, which satisfies any consistency. Cancel safe.
+    /// opened, which is the newest. Cancel safe.
     ///
     /// If a segment is replaced and deleted during the read, the query restarts on a newer view. Errors: `Corrupted`, naming the
     /// object and segment, if an object that the newest state references is missing or corrupt and the query does not allow
@@ -103,6 +103,9 @@ impl QueryRunner<'_> {
                 early: None,
             },
         };
+        if let Consistency::PostgresLsn(lsn) = request.consistency {
+            lsn.check_applied(&view.state.positions)?;
+        }
         namespace.touch();
         view.note_read();
         report(namespace, DueOnRead::Upkeep(&view));

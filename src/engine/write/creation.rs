@@ -39,6 +39,9 @@ pub(crate) fn check_first_write(
     }
     let (empty, now) = (NamespaceSchema::default(), shared.clock.now());
     let format_level = shared.options.format_level;
+    if let Some(change) = &batch.position {
+        change.check(&Default::default(), format_level)?;
+    }
     let bound_write = if batch.operations().is_none() {
         bind(&empty, batch, now, format_level)?
     } else {

@@ -18,6 +18,7 @@ use crate::lsm::entry::{Id16, KeyedRequest, WriteEntry};
 use crate::lsm::{Entry, State, Tail, TailView};
 use crate::namespace::{WriteRequest, read_only};
 use crate::rows::{self, convert};
+use crate::types::position::{self, PositionChange, Positions};
 use crate::types::quota::Footprint;
 use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::types::{DocId, NamespaceSchema, RowMap, WalSeq, limits};
@@ -104,6 +105,7 @@ pub(super) struct Draft<'a> {
     is_purge: bool,
     /// The API keys with a deferred request. Their later requests must not overtake it.
     deferred_keys: Vec<Option<Arc<str>>>,
+    new_positions: Positions,
 }
 
 impl<'a> Draft<'a> {
@@ -129,6 +131,7 @@ impl<'a> Draft<'a> {
             authors: Authors::default(),
             is_purge: false,
             deferred_keys: Vec::new(),
+            new_positions: Positions::new(),
         }
     }
 
@@ -150,17 +153,31 @@ impl<'a> Draft<'a> {
         if self.state.settings().read_only {
             return Disposition::Refused(read_only());
         }
+        let change = request.batch.position.as_ref();
+        if let Some(Err(error)) = change.map(|change| self.check_position(change)) {
+            return Disposition::Refused(error);
+        }
         let evaluation = match request.batch.operations() {
             Some(_) => self.add_operations(position, &request.batch),
             None => self.add_batch(position, &request.batch),
         };
         match &evaluation {
-            Ok(Disposition::Applies(outcome)) => self.record_receipt(position, request, outcome),
+            Ok(Disposition::Applies(outcome)) => {
+                self.record_receipt(position, request, outcome);
+                self.new_positions
+                    .extend(change.map(|change| (change.source.clone(), change.to.clone())));
+            }
             Ok(Disposition::Deferred) => self.deferred_keys.push(request.batch.author.clone()),
             _ => {}
         }
         self.is_purge = request.batch.purge().is_some() && !self.newest_versions.is_empty();
         evaluation.unwrap_or_else(Disposition::Refused)
+    }
+
+    fn check_position(&self, change: &PositionChange) -> Result<()> {
+        let mut positions = Positions::clone(&self.state.positions);
+        position::apply(&mut positions, &self.new_positions);
+        change.check(&positions, self.inputs.format_level)
     }
 
     fn add_batch(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
@@ -414,6 +431,7 @@ impl<'a> Draft<'a> {
             schema: is_new_schema.then_some(self.schema),
             authors: self.authors.into_entry_authors(None),
             load: None,
+            positions: self.new_positions,
         });
         let body = Body::encode(&entry, &effects)?;
         Ok(Commit {

@@ -16,6 +16,7 @@ use crate::lsm::entry::{Id16, WriteEntry};
 use crate::maintain;
 use crate::namespace::{AppendAttempt, Log, Namespace, View, ensure_effective};
 use crate::rows::{self, Fields};
+use crate::types::position::{Position, Positions};
 use crate::types::write::WriteOutcome;
 use crate::types::{DocId, NamespaceSchema, limits};
 
@@ -59,16 +60,23 @@ pub(crate) async fn replace(
         Id16(shared.entropy.next_u128()),
         replacement.schema != base_view.schema,
     );
+    // After an undo, a position would claim writes that are gone.
+    let is_undo = replacement.undo.is_some();
+    let sources = base_view.state.positions.keys().filter(|_| is_undo);
+    let removals = sources
+        .map(|source| (source.clone(), Position::default()))
+        .collect();
     let (entry, effects, body) = shared
         .compute
-        .run(move || encode(&replacement, batch, is_new_schema, format_level))
+        .run(move || encode(&replacement, batch, is_new_schema, removals, format_level))
         .await??;
     let bytes_written = effects.upserts.as_ref().map_or(0, rows::logical_bytes);
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.get_live().await?;
         maintain::check_writable(namespace, &log.state)?;
-        if !is_current(log, base_view, &ids) {
+        let is_new = |source| !base_view.state.positions.contains_key(source);
+        if !is_current(log, base_view, &ids) || is_undo && log.state.positions.keys().any(is_new) {
             return Ok(None);
         }
         let allowance = Allowance::read(namespace, log, || Ok(ids.clone())).await?;
@@ -128,6 +136,7 @@ fn encode(
     replacement: &Replacement,
     batch: Id16,
     is_new_schema: bool,
+    positions: Positions,
     format_level: u16,
 ) -> Result<(Entry, Effects, Body)> {
     let Replacement {
@@ -166,6 +175,7 @@ fn encode(
         schema: is_new_schema.then(|| Arc::clone(schema)),
         authors: authors.into_entry_authors(undo.as_ref()),
         load: None,
+        positions,
     });
     let body = Body::encode(&entry, &effects)?;
     Ok((entry, effects, body))

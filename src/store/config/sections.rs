@@ -137,7 +137,7 @@ impl Default for WalSettings {
     fn default() -> Self {
         Self {
             freshness: Freshness::default(),
-            format_level: 13,
+            format_level: 14,
         }
     }
 }

@@ -128,6 +128,10 @@ codes! {
     OperationNotFound => "operation_not_found",
     /// The write may or may not have been committed.
     OutcomeUnknown => "outcome_unknown",
+    /// The position of a write is not the namespace's.
+    PositionChanged => "position_changed",
+    /// The namespace has not reached the position that a query has waited for.
+    PositionNotReached => "position_not_reached",
     /// The request exceeds a quota of its namespace.
     QuotaExceeded => "quota_exceeded",
     /// The namespace has used up its requests per second.

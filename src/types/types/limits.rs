@@ -86,6 +86,14 @@ pub const EXAMPLE_ROWS_MAX: usize = 256;
 pub const DIVERSITY_CANDIDATES_MAX: usize = 1_000;
 /// Bytes of the annotations of a schema, which every manifest holds.
 pub const ANNOTATION_BYTES_MAX: usize = 256 << 10;
+/// Sources in which one namespace has a position.
+pub const SOURCES_MAX: usize = 64;
+/// Bytes of the name of such a source.
+pub const SOURCE_NAME_BYTES_MAX: usize = 128;
+/// Bytes of the cursor of a position, which every manifest holds.
+pub const POSITION_CURSOR_BYTES_MAX: usize = 16 << 10;
+/// The time for which a query waits for a position, milliseconds.
+pub const POSITION_WAIT_MS: u64 = 10_000;
 /// Aliases of one namespace.
 pub const ALIASES_MAX: usize = 32;
 /// Largest request body, in bytes, as sent and decoded: one request is one slot until larger requests are

@@ -21,6 +21,7 @@ pub mod numbers;
 pub mod operation;
 pub mod order_bits;
 pub mod policy;
+pub mod position;
 pub mod quota;
 pub mod role;
 pub mod schema;

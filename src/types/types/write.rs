@@ -11,6 +11,7 @@ use super::embedding::{BackfillTexts, EmbedChange, Embedding, EmbeddingUsage};
 use super::filter::Filter;
 use super::json::JsonEdit;
 use super::operation::{DocumentOperation, OperationFailure};
+use super::position::PositionChange;
 use super::system::Purge;
 use super::{DistanceMetric, NamespaceSchema};
 
@@ -47,6 +48,9 @@ pub struct WriteBatch {
     /// The embeddings for which the engine has given the documents their vectors, by vector attribute. The write commits only
     /// under exactly these.
     pub embeddings: BTreeMap<String, Embedding>,
+    /// The position in a source that commits with the write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<PositionChange>,
 }
 
 /// The changes that a write makes to documents.

@@ -5,9 +5,11 @@
 //! `ELACSYM_TEST_FLIPS=all`.
 
 mod embedded;
+mod followed;
 mod history;
 mod indexed;
 mod loaded;
+mod made_now;
 mod noted;
 mod partitioned;
 mod story;
@@ -20,16 +22,17 @@ use std::path::PathBuf;
 
 use elacsym::format::frame::NEWEST_LEVEL;
 use elacsym::lsm::{load, vector_index};
-use elacsym::types::NamespaceSchema;
+use elacsym::types::{NamespaceSchema, position};
 use serde_json::{Value, json};
 
-use crate::objects::{KINDS, Objects, kind_of, read_all, write_all};
+use crate::objects::{Objects, kind_of, read_all, write_all};
 use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 15] = [
+const VERSIONS: [&str; 16] = [
     "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13", "v14", "v15",
+    "v16",
 ];
 
 /// The stores from `first` on.
@@ -81,6 +84,10 @@ impl Golden {
         if level >= NamespaceSchema::JSON_LEVEL {
             steps.extend(untyped::steps());
             questions.extend(untyped::questions());
+        }
+        if level >= position::LEVEL {
+            steps.extend(followed::steps());
+            questions.extend(followed::questions());
         }
         let bucket = Folder::of(&Objects::new());
         bucket.name_it().await;
@@ -547,54 +554,4 @@ fn flipped_byte_in_a_golden_bucket_is_reported_or_harmless() {
             );
         }
     }
-}
-
-#[test]
-fn new_bucket_is_reproducible_and_answers_like_the_newest_golden() {
-    let (first, second) = block(async {
-        (
-            Golden::make(NEWEST_LEVEL).await,
-            Golden::make(NEWEST_LEVEL).await,
-        )
-    });
-    let differing = first
-        .objects
-        .iter()
-        .filter(|(key, bytes)| second.objects.get(*key) != Some(bytes));
-    let differing: Vec<&String> = differing.map(|(key, _)| key).collect();
-    assert!(differing.is_empty(), "not the same twice: {differing:?}");
-    assert_eq!(first.objects.len(), second.objects.len());
-    let kinds: Vec<&str> = first.objects.keys().map(|key| kind_of(key)).collect();
-    for (_, kind) in KINDS {
-        assert!(kinds.contains(&kind), "no {kind}: {kinds:?}");
-    }
-    let newest = Golden::read(VERSIONS[VERSIONS.len() - 1]);
-    let bucket = Folder::of(&first.objects);
-    block(newest.answers_as_written(&bucket, "made now"));
-}
-
-#[test]
-fn new_bucket_at_format_level_5_has_no_vector_index_and_matches_the_golden_responses() {
-    let made = block(Golden::make(5));
-    assert!(made.objects.keys().all(|key| kind_of(key) != "vix"));
-    let bucket = Folder::of(&made.objects);
-    block(Golden::read("v7").answers_as_written(&bucket, "made now at level 5"));
-}
-
-#[test]
-fn new_bucket_at_format_level_10_matches_the_golden_responses() {
-    let bucket = Folder::of(&block(Golden::make(10)).objects);
-    block(Golden::read("v12").answers_as_written(&bucket, "made now at level 10"));
-}
-
-#[test]
-fn new_bucket_at_format_level_9_matches_the_golden_responses() {
-    let bucket = Folder::of(&block(Golden::make(9)).objects);
-    block(Golden::read("v11").answers_as_written(&bucket, "made now at level 9"));
-}
-
-#[test]
-fn new_bucket_at_format_level_6_matches_the_golden_responses() {
-    let bucket = Folder::of(&block(Golden::make(6)).objects);
-    block(Golden::read("v8").answers_as_written(&bucket, "made now at level 6"));
 }

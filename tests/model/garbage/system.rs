@@ -270,6 +270,7 @@ pub fn write(world: &mut World, puts: u8, deletes: u8) {
         schema: None,
         authors: Vec::new(),
         load: None,
+        positions: Default::default(),
     });
     world.append(&entry, None);
     let seq = world.newest.seq.0;

@@ -269,6 +269,7 @@ impl Server {
                             schema: None,
                             authors: Vec::new(),
                             load: None,
+                            positions: Default::default(),
                         };
                         world.append(open.ns, &Entry::Write(write));
                         world.answer(open.ns);

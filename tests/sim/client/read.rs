@@ -66,7 +66,7 @@ impl Client {
         match heard {
             Ok(reply) => {
                 self.world.count(match consistency {
-                    Consistency::Strong => "strong read",
+                    Consistency::Strong | Consistency::PostgresLsn(_) => "strong read",
                     Consistency::Session { .. } => "session read",
                     Consistency::Eventual { .. } => "eventual read",
                 });
@@ -112,7 +112,7 @@ impl Client {
             self.known.clone_from(&rows);
         }
         let (staleness_ms, min_seq) = match consistency {
-            Consistency::Strong => (Some(0), WalSeq(0)),
+            Consistency::Strong | Consistency::PostgresLsn(_) => (Some(0), WalSeq(0)),
             Consistency::Eventual {
                 max_staleness_seconds,
             } => (Some(max_staleness_seconds * 1_000), WalSeq(0)),

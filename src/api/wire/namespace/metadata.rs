@@ -212,6 +212,9 @@ pub struct Metadata {
     /// Present if the namespace is pinned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pinning: Option<PinningConfig>,
+    /// The positions in outside sources by name, if it has any (extension).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    positions: BTreeMap<String, PositionView>,
     /// Present and true if writes are rejected.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     read_only: bool,
@@ -252,6 +255,18 @@ struct IndexProgress {
 enum IndexState {
     UpToDate,
     Updating,
+}
+
+/// A position in an outside source, as the last write gave it.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct PositionView {
+    /// The number up to which the source is applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offset: Option<u64>,
+    /// Anything else that the writer needs to go on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
 }
 
 /// The pinning of a namespace.
@@ -327,6 +342,15 @@ pub fn metadata_view(description: &Description, version: MetadataVersion) -> Met
             unindexed_rows: is_updating.then_some(description.unindexed_rows),
         },
         last_write_at: description.last_write_at.to_rfc3339(),
+        positions: (description.positions.iter())
+            .map(|(source, position)| {
+                let view = PositionView {
+                    offset: position.offset,
+                    cursor: position.cursor.clone(),
+                };
+                (source.clone(), view)
+            })
+            .collect(),
         pinning: settings.pinning.map(|pinning| PinningConfig {
             replicas: pinning.replicas,
             status: None,

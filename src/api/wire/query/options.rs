@@ -7,6 +7,7 @@ use crate::error::Result;
 use crate::query::plan::Plan;
 use crate::query::request::Consistency;
 use crate::types::limits::{OTHER_NAMESPACES_MAX, TARGET_RECALLS};
+use crate::types::position::Lsn;
 use crate::types::{NamespaceName, WalSeq};
 use crate::wire::json::common::{Keyword, VectorEncoding};
 use crate::wire::json::fields::{FromJson, Object, Optional, as_object, object, required};
@@ -90,6 +91,8 @@ object! {
         max_staleness_seconds: Optional<'a, u64>,
         /// The oldest sequence number that `session` may read; required at that level.
         min_seq: Optional<'a, u64>,
+        /// Waits until a followed table is applied up to this position of PostgreSQL, such as `0/16B3748` (extension).
+        postgres_lsn: Optional<'a, String>,
     }
 }
 
@@ -129,7 +132,19 @@ impl FromJson<'_> for ReadConsistency {
         let entries = as_object(path, value, "struct Consistency")?;
         let (fields, _) = ConsistencyFields::read_known(path, entries)?;
         let (consistency, level, level_field) = match fields.level {
-            None | Some(Level::Strong) => (Consistency::Strong, "strong", "level"),
+            None | Some(Level::Strong) => {
+                let consistency = match fields.postgres_lsn.get()? {
+                    None => Consistency::Strong,
+                    Some(text) => Consistency::PostgresLsn(Lsn::parse(&text).ok_or_else(|| {
+                        let message = format!(
+                            "expected a position such as `0/16B3748`, found `{}`",
+                            clip(&text)
+                        );
+                        invalid("consistency.postgres_lsn", message)
+                    })?),
+                };
+                (consistency, "strong", "postgres_lsn")
+            }
             Some(Level::Eventual) => {
                 let seconds = fields.max_staleness_seconds.get()?;
                 let eventual = Consistency::Eventual {

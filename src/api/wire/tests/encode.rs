@@ -199,6 +199,7 @@ fn description() -> Description {
     let searchable_attribute = schema.attributes.get_mut("u").expect("added");
     (searchable_attribute.regex, searchable_attribute.glob) = (true, true);
     Description {
+        positions: Default::default(),
         settings: Settings::default(),
         schema: Arc::new(schema),
         rows: 2,

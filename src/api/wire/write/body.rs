@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::by_filter::FilterPatch;
 use super::condition::ConditionExpr;
+use super::position::PositionMove;
 use super::rows::{Cells, Columns, Rows};
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
@@ -53,6 +54,8 @@ object! {
         return_affected_ids: Option<bool>,
         /// The lifetime of upserted and patched documents without `$ttl_seconds` or `$expires_at` (extension).
         ttl_seconds: Option<Ttl>,
+        /// The position in an outside source that commits with this write (extension).
+        position: Option<PositionMove>,
         /// Creates the namespace as a copy of another. Excludes all other fields but `sharding`.
         copy_from_namespace: Option<NameOr<CopySource>>,
         /// Creates the namespace as a branch of another, without copying data. Excludes all other fields.
@@ -227,6 +230,7 @@ impl Write {
             || self.schema.is_some()
             || self.distance_metric.is_some()
             || self.ttl_seconds.is_some()
+            || self.position.is_some()
     }
 }
 
@@ -257,6 +261,7 @@ fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
         bytes: body_bytes,
         num_shards: num_shards(fields.sharding)?,
         ttl_seconds: fields.ttl_seconds.map(|ttl| ttl.0),
+        position: fields.position.map(PositionMove::into_change).transpose()?,
         ..changes.into()
     };
     let changes = batch.documents();
@@ -287,7 +292,7 @@ fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
         }
     }
     let has_changes = batch.is_upserting() || batch.is_patching() || batch.is_deleting();
-    if !has_changes && batch.schema.is_none() {
+    if !has_changes && batch.schema.is_none() && batch.position.is_none() {
         return Err(Error::invalid(
             "the write does nothing: expected `upsert_rows`, `patch_rows`, `deletes`, `schema` or another operation",
         ));

@@ -8,5 +8,6 @@ pub(crate) mod condition;
 pub mod documents;
 pub(crate) mod envelope;
 pub mod load;
+mod position;
 pub mod reply;
 pub(crate) mod rows;

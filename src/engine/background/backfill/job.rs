@@ -400,6 +400,7 @@ impl<'a> BackfillJob<'a> {
                 schema: Some(Arc::new(schema)),
                 authors: Vec::new(),
                 load: None,
+                positions: Default::default(),
             })))
         };
         let seq = maintain::commit_with(&self.namespace, schema_entry).await?;

@@ -156,6 +156,7 @@ pub(crate) async fn estimate(
             max_staleness_seconds,
         } => namespace.staleness_ms() / 1_000 < max_staleness_seconds,
         Consistency::Session { min_seq } => min_seq <= view.seq,
+        Consistency::PostgresLsn(lsn) => lsn.check_applied(&view.state.positions).is_ok(),
     };
     let cached_cost = if is_fresh {
         cached_cost

@@ -196,7 +196,7 @@ const PATCH_BY_FILTER_LABEL: &str = "`patch_by_filter` patch";
 /// Checks for missing or superfluous request fields, independently of the schema.
 fn check_request_fields(write: &WriteBatch) -> Result<()> {
     let has_changes = write.is_upserting() || write.is_patching() || write.is_deleting();
-    if !has_changes && write.schema.is_none() {
+    if !has_changes && write.schema.is_none() && write.position.is_none() {
         return Err(Error::invalid(
             "a write needs at least one of upserts, patches, deletes and schema",
         ));

@@ -113,6 +113,7 @@ impl Run {
             schema: None,
             authors: author.into_iter().collect(),
             load: None,
+            positions: Default::default(),
         };
         (!entry.keyed.is_empty() || !entry.authors.is_empty()).then_some(entry)
     }

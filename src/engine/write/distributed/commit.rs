@@ -187,6 +187,7 @@ impl<'a> Commit<'a> {
                 keyed: Vec::new(),
                 schema: None,
                 authors: Vec::new(),
+                positions: Default::default(),
                 load: Some(Box::new(Load {
                     claim: self.job.claim,
                     segments: self.published_segments(repeated_rows).await?,

@@ -88,6 +88,7 @@ pub(crate) async fn declare(namespace: &Arc<Namespace>, sample: &WriteBatch) -> 
                 schema: Some(Arc::new(bound.schema)),
                 authors: Vec::new(),
                 load: None,
+                positions: Default::default(),
             })
         }))
     };

@@ -150,6 +150,7 @@ class WriteFields(TypedDict, total=False):
     patch_columns: Mapping[str, Any] | Table
     patch_condition: Filter
     patch_rows: Iterable[Mapping[str, Any] | Row] | Table
+    position: Mapping[str, Any]
     return_affected_ids: bool
     schema: Schema
     sharding: Mapping[str, Any]

@@ -653,6 +653,8 @@ pub struct Consistency {
     pub max_staleness_seconds: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "3")]
     pub min_seq: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "4")]
+    pub postgres_lsn: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueryResponse {
@@ -921,6 +923,28 @@ pub struct WriteRequest {
     pub return_affected_ids: bool,
     #[prost(uint64, optional, tag = "16")]
     pub ttl_seconds: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "17")]
+    pub position: ::core::option::Option<PositionChange>,
+}
+#[derive(serde::Serialize)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PositionChange {
+    #[prost(string, tag = "1")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub from: ::core::option::Option<SourcePosition>,
+    #[prost(message, optional, tag = "3")]
+    pub to: ::core::option::Option<SourcePosition>,
+}
+#[derive(serde::Serialize)]
+#[derive(serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourcePosition {
+    #[prost(uint64, optional, tag = "1")]
+    pub offset: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "2")]
+    pub cursor: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PatchByFilter {
@@ -1130,6 +1154,8 @@ pub struct NamespaceDescription {
     pub last_write_at: ::prost::alloc::string::String,
     #[prost(bool, tag = "7")]
     pub read_only: bool,
+    #[prost(btree_map = "string, message", tag = "8")]
+    pub positions: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, SourcePosition>,
 }
 #[derive(serde::Serialize)]
 #[derive(serde::Deserialize)]

@@ -68,6 +68,7 @@ pub(super) fn parse_write(request: proto::WriteRequest) -> Result<(String, Write
             unless_default(request.return_affected_ids),
         ),
         ("ttl_seconds", request.ttl_seconds.into()),
+        ("position", to_json(request.position)?),
     ]);
     let mut builder = DocumentBuilder::default();
     let upserts = each("upsert_rows", request.upsert_rows, |message| {

@@ -1,0 +1,57 @@
+//! Buckets that this version writes, at the newest format level and at older ones, against the golden responses.
+
+use elacsym::format::frame::NEWEST_LEVEL;
+
+use super::world::Folder;
+use super::{Golden, VERSIONS, block};
+use crate::objects::{KINDS, kind_of};
+
+#[test]
+fn new_bucket_is_reproducible_and_answers_like_the_newest_golden() {
+    let (first, second) = block(async {
+        (
+            Golden::make(NEWEST_LEVEL).await,
+            Golden::make(NEWEST_LEVEL).await,
+        )
+    });
+    let differing = first
+        .objects
+        .iter()
+        .filter(|(key, bytes)| second.objects.get(*key) != Some(bytes));
+    let differing: Vec<&String> = differing.map(|(key, _)| key).collect();
+    assert!(differing.is_empty(), "not the same twice: {differing:?}");
+    assert_eq!(first.objects.len(), second.objects.len());
+    let kinds: Vec<&str> = first.objects.keys().map(|key| kind_of(key)).collect();
+    for (_, kind) in KINDS {
+        assert!(kinds.contains(&kind), "no {kind}: {kinds:?}");
+    }
+    let newest = Golden::read(VERSIONS[VERSIONS.len() - 1]);
+    let bucket = Folder::of(&first.objects);
+    block(newest.answers_as_written(&bucket, "made now"));
+}
+
+#[test]
+fn new_bucket_at_format_level_5_has_no_vector_index_and_matches_the_golden_responses() {
+    let made = block(Golden::make(5));
+    assert!(made.objects.keys().all(|key| kind_of(key) != "vix"));
+    let bucket = Folder::of(&made.objects);
+    block(Golden::read("v7").answers_as_written(&bucket, "made now at level 5"));
+}
+
+#[test]
+fn new_bucket_at_format_level_10_matches_the_golden_responses() {
+    let bucket = Folder::of(&block(Golden::make(10)).objects);
+    block(Golden::read("v12").answers_as_written(&bucket, "made now at level 10"));
+}
+
+#[test]
+fn new_bucket_at_format_level_9_matches_the_golden_responses() {
+    let bucket = Folder::of(&block(Golden::make(9)).objects);
+    block(Golden::read("v11").answers_as_written(&bucket, "made now at level 9"));
+}
+
+#[test]
+fn new_bucket_at_format_level_6_matches_the_golden_responses() {
+    let bucket = Folder::of(&block(Golden::make(6)).objects);
+    block(Golden::read("v8").answers_as_written(&bucket, "made now at level 6"));
+}
