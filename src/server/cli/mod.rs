@@ -16,6 +16,9 @@ mod doctor;
 mod evaluate;
 mod excerpts;
 mod export;
+#[cfg(feature = "postgres")]
+mod follow;
+mod follow_args;
 mod fsck;
 mod gc;
 mod health;
@@ -69,6 +72,8 @@ enum Command {
     Mcp(mcp_args::McpArgs),
     /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs, and documents such as PDF, Word, HTML, Markdown and source code
     Import(Box<import::ImportArgs>),
+    /// Keep namespaces equal to tables of PostgreSQL: copy them, and then apply each transaction
+    Follow(Box<follow_args::FollowArgs>),
     /// Export a namespace to a file: NDJSON, CSV or Parquet
     Export(export::ExportArgs),
     /// Search a namespace, and print its rows as JSON or excerpts of its files
@@ -210,6 +215,10 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
         #[cfg(not(feature = "mcp"))]
         Command::Mcp(_) => Err(missing_feature_error("MCP", "mcp")),
         Command::Import(args) => import::import(args),
+        #[cfg(feature = "postgres")]
+        Command::Follow(args) => follow::follow(args),
+        #[cfg(not(feature = "postgres"))]
+        Command::Follow(_) => Err(missing_feature_error("following PostgreSQL", "postgres")),
         Command::ReadDocument(args) => child::run(args),
         Command::Export(args) => export::export(args),
         Command::Query(args) => query::query(args),

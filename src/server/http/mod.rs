@@ -99,6 +99,17 @@ fn compression() -> CompressionLayer<impl Predicate> {
         .compress_when(SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::SSE))
 }
 
+/// Builds the router of a command that serves nothing but its metrics.
+#[cfg(feature = "postgres")]
+pub(crate) fn metrics_router(
+    render: impl Fn() -> String + Clone + Send + Sync + 'static,
+) -> Router {
+    Router::new().route(
+        "/metrics",
+        axum::routing::get(move || std::future::ready(render())),
+    )
+}
+
 /// Builds a service from its parts, and the router for it.
 pub fn router(app: App) -> Router {
     service_router(Service::new(app))

@@ -76,6 +76,18 @@ impl Client {
         }
     }
 
+    /// Makes a write whose body is JSON text already. Errors: as [`call`](Self::call).
+    #[cfg(feature = "postgres")]
+    pub(super) async fn write_text(&self, name: &NamespaceName, body: String) -> Result<Value> {
+        if let Self::Server(server) = self {
+            return server.write_text(name, body.into()).await;
+        }
+        let body = serde_json::from_str(&body).map_err(|error| {
+            crate::error::Error::internal("a write is not JSON").with_source(error)
+        })?;
+        self.call_namespace(name, NamespaceCall::Write(&body)).await
+    }
+
     /// Sends an import, once. Errors: as [`call`](Self::call).
     pub(super) async fn import(&self, import: ImportCall<'_>) -> Result<Value> {
         match self {

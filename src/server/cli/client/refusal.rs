@@ -21,10 +21,16 @@ pub(super) fn refusal(status: u16, body: &Value) -> Error {
         Code::QuotaExceeded,
         Code::IdempotencyKeyReused,
         Code::SegmentsOutdated,
+        Code::PositionChanged,
+        Code::ByFilterTooMuch,
     ]
     .into_iter()
     .find(|code| body["type"] == code.name())
-    .unwrap_or(Code::ServerRefused);
+    .unwrap_or(if status == 413 {
+        Code::TooLarge
+    } else {
+        Code::ServerRefused
+    });
     let kind = match status {
         404 => ErrorKind::NotFound,
         401 | 403 => ErrorKind::Unauthenticated,
@@ -50,9 +56,13 @@ pub(super) fn refusal(status: u16, body: &Value) -> Error {
     let found = body["details"]["found"]
         .as_str()
         .filter(|_| code == Code::SegmentsOutdated);
+    let row = body["details"]["row"]
+        .as_str()
+        .and_then(|row| row.parse().ok());
     limit
         .map(Fact::Limit)
         .into_iter()
+        .chain(row.map(Fact::Row))
         .chain(found.map(|found| Fact::Found(found.to_owned())))
         .fold(error, Error::with_fact)
 }

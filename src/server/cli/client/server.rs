@@ -71,6 +71,16 @@ impl ServerClient {
             .await
     }
 
+    #[cfg(feature = "postgres")]
+    pub(super) async fn write_text(
+        &self,
+        name: &NamespaceName,
+        body: bytes::Bytes,
+    ) -> Result<Value> {
+        let path = format!("/v2/namespaces/{name}");
+        while_rate_limited(|| self.send(self.request(Method::POST, &path).body(body.clone()))).await
+    }
+
     /// Sends a message of MCP, in the last revision that needs no headers for its contents.
     #[cfg(feature = "mcp")]
     pub(in crate::cli) async fn send_mcp(&self, message: &Value) -> Result<Value> {

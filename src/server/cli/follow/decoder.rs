@@ -1,0 +1,135 @@
+//! The messages of the stream as changes to one table, and how far they have come. Pure.
+
+use super::changes::Change;
+use super::mapping::ColumnMap;
+use super::postgres::{Cell, Message, Relation};
+use crate::error::Result;
+use crate::types::Timestamp;
+use crate::types::position::Lsn;
+
+pub(super) enum Event {
+    Change(Change),
+    /// A transaction has ended, or none was sent up to now.
+    Progress,
+    /// The database asks whether the follower lives.
+    Ping,
+    /// The rows that follow have other columns than the mapping.
+    OtherColumns,
+    Nothing,
+}
+
+pub(super) struct Decoder {
+    table: u32,
+    /// For each column of the mapping, its place in the rows of the stream.
+    places: Vec<usize>,
+    /// All transactions before this have been read, as of this time of the database.
+    pub(super) reached: Lsn,
+    pub(super) reached_at: Option<Timestamp>,
+    /// The transaction that is being read.
+    pub(super) transaction: Option<Lsn>,
+}
+
+impl Decoder {
+    pub(super) fn new(table: u32, start: Lsn) -> Self {
+        Self {
+            table,
+            places: Vec::new(),
+            reached: start,
+            reached_at: None,
+            transaction: None,
+        }
+    }
+
+    pub(super) fn decode(&mut self, mapping: &ColumnMap, bytes: &[u8]) -> Result<Event> {
+        Ok(match Message::parse(bytes)? {
+            Message::Begin(transaction) => {
+                self.transaction = Some(transaction);
+                Event::Nothing
+            }
+            Message::Commit { end, time } => {
+                self.transaction = None;
+                self.reach(end, time);
+                Event::Progress
+            }
+            Message::Keepalive {
+                end,
+                time,
+                needs_reply,
+            } => {
+                if self.transaction.is_none() {
+                    self.reach(end, time);
+                }
+                if needs_reply {
+                    Event::Ping
+                } else {
+                    Event::Nothing
+                }
+            }
+            Message::Relation(relation) if relation.table == self.table => {
+                self.learn(mapping, &relation)
+            }
+            Message::Row { table, old, new } if table == self.table => {
+                self.change(mapping, old.as_deref(), new.as_deref())?
+            }
+            Message::Truncate(tables) if tables.contains(&self.table) => {
+                Event::Change(Change::Truncate)
+            }
+            _ => Event::Nothing,
+        })
+    }
+
+    /// A stream that starts reads the log again from an earlier place, and reports that too.
+    fn reach(&mut self, end: Lsn, time: Timestamp) {
+        if end >= self.reached {
+            (self.reached, self.reached_at) = (end, Some(time));
+        }
+    }
+
+    fn learn(&mut self, mapping: &ColumnMap, relation: &Relation<'_>) -> Event {
+        let places = mapping.columns.iter().map(|column| {
+            let expected = (column.name.as_str(), column.type_id, column.modifier);
+            relation.columns.iter().position(|found| *found == expected)
+        });
+        let Some(places) = places.collect() else {
+            return Event::OtherColumns;
+        };
+        self.places = places;
+        Event::Nothing
+    }
+
+    fn change(
+        &self,
+        mapping: &ColumnMap,
+        old: Option<&[Cell<'_>]>,
+        new: Option<&[Cell<'_>]>,
+    ) -> Result<Event> {
+        let (old, new) = (
+            old.map(|cells| self.select(cells)),
+            new.map(|cells| self.select(cells)),
+        );
+        let old_key = old.as_deref().map(|cells| mapping.key(cells)).transpose()?;
+        let Some(mut new) = new else {
+            return Ok(old_key.map_or(Event::Nothing, |key| Event::Change(Change::Delete(key))));
+        };
+        // The old row has a large key, and under `REPLICA IDENTITY FULL` every large value.
+        for (cell, old_cell) in new.iter_mut().zip(old.into_iter().flatten()) {
+            if *cell == Cell::Unchanged && old_cell != Cell::Null {
+                *cell = old_cell;
+            }
+        }
+        let row = mapping.row(&new)?;
+        Ok(Event::Change(match old_key {
+            Some(key) => Change::Update(key, row),
+            None if new.contains(&Cell::Unchanged) => Change::Update(row.key.clone(), row),
+            // An update with all values and the same key has the effect of an insert.
+            None => Change::Insert(row),
+        }))
+    }
+
+    fn select<'a>(&self, cells: &[Cell<'a>]) -> Vec<Cell<'a>> {
+        self.places
+            .iter()
+            .map(|place| cells.get(*place).copied().unwrap_or(Cell::Null))
+            .collect()
+    }
+}

@@ -1,0 +1,141 @@
+//! The follower's own metrics, which tell of a growing slot also while no server takes writes.
+
+use std::sync::Arc;
+
+use prometheus::core::Collector;
+use prometheus::{
+    GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
+};
+use tokio::net::TcpListener;
+
+use crate::error::{Error, Result};
+use crate::runtime::{EventLoops, SystemClock};
+use crate::types::Clock;
+
+const LABELS: &[&str] = &["namespace"];
+
+/// The series of one table.
+#[derive(Clone)]
+pub(super) struct TableMetrics {
+    name: String,
+    /// The time of the database up to which the namespace is current, in milliseconds since the epoch.
+    pub(super) current_at_ms: IntGauge,
+    pub(super) lag_bytes: IntGauge,
+    pub(super) retained_wal_bytes: IntGauge,
+    pub(super) copying: IntGauge,
+    pub(super) changes: IntCounter,
+    pub(super) rows_set_aside: IntCounter,
+    pub(super) failures: IntCounter,
+}
+
+impl TableMetrics {
+    fn lag_ms(&self, clock: &dyn Clock) -> u64 {
+        u64::try_from(clock.now().0 - self.current_at_ms.get()).unwrap_or(0)
+    }
+}
+
+pub(super) struct Metrics {
+    registry: Registry,
+    lag_seconds: GaugeVec,
+    pub(super) tables: Vec<TableMetrics>,
+}
+
+fn register<T: Collector + Clone + 'static>(
+    registry: &Registry,
+    family: prometheus::Result<T>,
+) -> Result<T> {
+    let family =
+        family.and_then(|family| registry.register(Box::new(family.clone())).map(|()| family));
+    family.map_err(|error| Error::internal("cannot register a metric").with_source(error))
+}
+
+impl Metrics {
+    pub(super) fn new(names: &[&str], clock: &dyn Clock) -> Result<Self> {
+        let registry = Registry::new();
+        let gauges =
+            |name, help| register(&registry, IntGaugeVec::new(Opts::new(name, help), LABELS));
+        let counters =
+            |name, help| register(&registry, IntCounterVec::new(Opts::new(name, help), LABELS));
+        let lag = Opts::new(
+            "elacsym_follow_lag_seconds",
+            "Time since the namespace last equalled the table.",
+        );
+        let lag_seconds = register(&registry, GaugeVec::new(lag, LABELS))?;
+        let lag_bytes = gauges(
+            "elacsym_follow_lag_bytes",
+            "WAL after the position of the namespace.",
+        )?;
+        let retained_wal_bytes = gauges(
+            "elacsym_follow_retained_wal_bytes",
+            "WAL that the slot keeps on the disk of the database.",
+        )?;
+        let copying = gauges(
+            "elacsym_follow_copying",
+            "1 while the table is being copied.",
+        )?;
+        let changes = counters(
+            "elacsym_follow_changes_total",
+            "Rows copied and changes applied.",
+        )?;
+        let rows_set_aside = counters(
+            "elacsym_follow_rows_set_aside_total",
+            "Rows that could not be stored.",
+        )?;
+        let failures = counters(
+            "elacsym_follow_failures_total",
+            "Times that the follower had to connect again.",
+        )?;
+        let mut tables = Vec::new();
+        for name in names {
+            let current_at_ms = IntGauge::new("current_at_ms", "Not exported.")
+                .map_err(|error| Error::internal("cannot create a metric").with_source(error))?;
+            current_at_ms.set(clock.now().0);
+            tables.push(TableMetrics {
+                name: (*name).to_owned(),
+                current_at_ms,
+                lag_bytes: lag_bytes.with_label_values(&[name]),
+                retained_wal_bytes: retained_wal_bytes.with_label_values(&[name]),
+                copying: copying.with_label_values(&[name]),
+                changes: changes.with_label_values(&[name]),
+                rows_set_aside: rows_set_aside.with_label_values(&[name]),
+                failures: failures.with_label_values(&[name]),
+            });
+        }
+        Ok(Self {
+            registry,
+            lag_seconds,
+            tables,
+        })
+    }
+
+    fn render(&self) -> String {
+        for table in &self.tables {
+            self.lag_seconds
+                .with_label_values(&[&table.name])
+                .set(table.lag_ms(&SystemClock::new()) as f64 / 1e3);
+        }
+        TextEncoder::new()
+            .encode_to_string(&self.registry.gather())
+            .unwrap_or_default()
+    }
+
+    /// Serves them for ever. Errors: `InvalidRequest` if the address cannot be used.
+    pub(super) async fn serve(self: Arc<Self>, address: Option<&str>) -> Result<()> {
+        if let Some(address) = address {
+            let socket = TcpListener::bind(address).await;
+            let socket = socket.map_err(|error| {
+                Error::invalid(format!("--metrics-listen: cannot listen on `{address}`"))
+                    .with_source(error)
+            })?;
+            let router = crate::http::metrics_router(move || self.render());
+            crate::http::serve(
+                socket,
+                router,
+                &EventLoops::start(1)?,
+                std::future::pending(),
+            )
+            .await;
+        }
+        std::future::pending().await
+    }
+}

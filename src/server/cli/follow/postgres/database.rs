@@ -1,0 +1,307 @@
+//! The ordinary connection of one followed table: the checks of the database, its catalog, and the slot with its publication.
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::address::Address;
+use super::connection::{Connection, quote_name, quote_text};
+use super::table::{DESCRIPTION_SQL, Table};
+use crate::error::{Error, Result};
+use crate::runtime::clock::within_ms;
+use crate::types::position::Lsn;
+
+const VERSION_MIN: u32 = 150_000;
+/// The wait for an answer, milliseconds. It is longer than the wait for a lock.
+const ANSWER_MS_MAX: u64 = 45_000;
+/// A follower that is frozen loses its connection after `idle_session_timeout`, and so lets another take over.
+const SESSION_SQL: &str = "SET lock_timeout = '30s'; SET idle_session_timeout = '60s'; SET plan_cache_mode = force_generic_plan";
+
+const STATUS_SQL: &str = "SELECT json_build_object('inserted', (pg_current_wal_insert_lsn() - '0/0')::int8,
+    'confirmed', (confirmed_flush_lsn - '0/0')::int8, 'restart', (restart_lsn - '0/0')::int8,
+    'is_lost', coalesce(wal_status = 'lost', false))
+    FROM (SELECT) one LEFT JOIN pg_replication_slots ON slot_name = $1 AND database = current_database()";
+
+const SETUP_SQL: &str = "SELECT json_build_object('is_standby', pg_is_in_recovery(), 'wal_level', current_setting('wal_level'),
+    'may_replicate', (SELECT rolsuper OR rolreplication FROM pg_roles WHERE rolname = current_user)
+        OR EXISTS (SELECT FROM pg_roles WHERE rolname = 'rds_replication' AND pg_has_role(oid, 'USAGE')),
+    'slots', coalesce((SELECT json_agg(slot_name) FROM pg_replication_slots), '[]'),
+    'slots_max', current_setting('max_replication_slots')::int,
+    'keeps_all_wal', current_setting('max_slot_wal_keep_size') = '-1')";
+
+#[derive(Deserialize)]
+struct Setup {
+    is_standby: bool,
+    wal_level: String,
+    may_replicate: bool,
+    slots: Vec<String>,
+    slots_max: usize,
+    keeps_all_wal: bool,
+}
+
+/// The end of the log, and the place of a slot in it.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+pub(in crate::cli::follow) struct SlotStatus {
+    pub(in crate::cli::follow) inserted: Lsn,
+    confirmed: Option<Lsn>,
+    restart: Option<Lsn>,
+    is_lost: bool,
+}
+
+impl SlotStatus {
+    pub(in crate::cli::follow) fn exists(self) -> bool {
+        self.confirmed.is_some() || self.restart.is_some()
+    }
+
+    pub(in crate::cli::follow) fn retained_bytes(self) -> u64 {
+        self.restart
+            .map_or(0, |restart| self.inserted.0.saturating_sub(restart.0))
+    }
+
+    pub(in crate::cli::follow) fn lag_bytes(self) -> u64 {
+        self.confirmed
+            .map_or(0, |confirmed| self.inserted.0.saturating_sub(confirmed.0))
+    }
+
+    /// The reason why the slot cannot send all that follows `position`, if it cannot.
+    pub(in crate::cli::follow) fn gap_after(self, position: Lsn) -> Option<&'static str> {
+        match self.confirmed {
+            None => Some("the slot is gone"),
+            Some(_) if self.is_lost => Some("the slot has lost WAL"),
+            Some(confirmed) if confirmed > position => Some("the slot is ahead of the namespace"),
+            Some(_) if position > self.inserted => Some("the database is behind the namespace"),
+            Some(_) => None,
+        }
+    }
+}
+
+pub(in crate::cli::follow) struct Database<'a> {
+    pub(in crate::cli::follow) address: &'a Address,
+    pub(in crate::cli::follow) connection: Connection,
+    /// The table as the user has named it.
+    table_name: &'a str,
+    /// The name of the slot and of the publication.
+    pub(in crate::cli::follow) slot: &'a str,
+}
+
+impl<'a> Database<'a> {
+    /// Errors: `InvalidRequest` for a refused login or an old version; `Unavailable`.
+    pub(in crate::cli::follow) async fn open(
+        address: &'a Address,
+        table_name: &'a str,
+        slot: &'a str,
+    ) -> Result<Self> {
+        let connection = Connection::open(address, false).await?;
+        let mut database = Self {
+            address,
+            connection,
+            table_name,
+            slot,
+        };
+        let version: u32 = database.ask("SHOW server_version_num").await?;
+        if version < VERSION_MIN {
+            return Err(Error::invalid(format!(
+                "{address}: expected version 15 or later, found {}: upgrade it",
+                version / 10_000
+            )));
+        }
+        let sql = format!(
+            "{SESSION_SQL}; PREPARE status(name) AS {STATUS_SQL}; PREPARE description(text, name) AS {DESCRIPTION_SQL}"
+        );
+        database.ask::<()>(&sql).await?;
+        Ok(database)
+    }
+
+    /// Runs statements whose last row has JSON. No row, or an empty value, is null.
+    async fn ask<T: DeserializeOwned>(&mut self, sql: &str) -> Result<T> {
+        let row = within_ms(ANSWER_MS_MAX, self.connection.run(sql)).await;
+        let row =
+            row.ok_or_else(|| Error::unavailable(format!("no response from {}", self.address)))??;
+        let text = row
+            .first()
+            .filter(|text| !text.is_empty())
+            .map_or("null", String::as_str);
+        serde_json::from_str(text).map_err(|error| {
+            Error::internal("cannot read the catalog of PostgreSQL").with_source(error)
+        })
+    }
+
+    /// Describes the table as it is now. Errors: `InvalidRequest` if there is none.
+    pub(in crate::cli::follow) async fn describe(&mut self) -> Result<Table> {
+        self.describe_after("").await
+    }
+
+    /// Like [`describe`](Self::describe), after any migration whose commit the stream may have passed: that is in the log before
+    /// it is visible, and holds its lock until then.
+    pub(in crate::cli::follow) async fn describe_locked(&mut self, table: &Table) -> Result<Table> {
+        self.describe_after(&format!("SELECT FROM {} LIMIT 0;", table.source()))
+            .await
+    }
+
+    async fn describe_after(&mut self, statement: &str) -> Result<Table> {
+        let sql = format!(
+            "{statement} EXECUTE description({}, {})",
+            quote_text(self.table_name),
+            quote_text(self.slot)
+        );
+        let table: Option<Table> = self.ask(&sql).await?;
+        table.ok_or_else(|| {
+            Error::invalid(format!(
+                "table `{}` was not found in the database `{}`: give it as SCHEMA.TABLE, with capital letters in double quotes",
+                self.table_name, self.address.database
+            ))
+        })
+    }
+
+    /// Describes the table, if it can be followed. Otherwise it must not stay published. Errors: `InvalidRequest`.
+    pub(in crate::cli::follow) async fn describe_fit(&mut self) -> Result<Table> {
+        let table = self.describe().await?;
+        if let Err(error) = table.check() {
+            if table.publication.is_some() && table.may_publish {
+                self.drop_publication().await?;
+            }
+            return Err(error);
+        }
+        Ok(table)
+    }
+
+    /// Checks that the table can be followed with these columns, beside the tables of `all_slots`. Returns whether a slot may fill
+    /// the disk. Errors: `InvalidRequest` with every statement that is needed.
+    pub(in crate::cli::follow) async fn check_setup(
+        &mut self,
+        table: &Table,
+        can_read: bool,
+        all_slots: &[&str],
+    ) -> Result<bool> {
+        let setup: Setup = self.ask(SETUP_SQL).await?;
+        if setup.is_standby {
+            return Err(Error::invalid(format!(
+                "{}: expected a primary, found a standby: connect to the primary",
+                self.address
+            )));
+        }
+        let user = quote_name(&self.address.user);
+        let n_slots = setup.slots.len()
+            + all_slots
+                .iter()
+                .filter(|slot| setup.slots.iter().all(|name| name != *slot))
+                .count();
+        let steps = [
+            (
+                setup.wal_level != "logical",
+                "ALTER SYSTEM SET wal_level = logical;  -- and restart PostgreSQL".to_owned(),
+            ),
+            (
+                n_slots > setup.slots_max,
+                format!(
+                    "ALTER SYSTEM SET max_replication_slots = {0};  -- also max_wal_senders, and restart PostgreSQL",
+                    n_slots + all_slots.len()
+                ),
+            ),
+            (
+                !setup.may_replicate,
+                format!(
+                    "ALTER ROLE {user} REPLICATION;  -- on RDS: GRANT rds_replication TO {user};"
+                ),
+            ),
+            (
+                !can_read,
+                format!("GRANT SELECT ON {} TO {user};", table.name),
+            ),
+            (
+                table.has_row_security,
+                format!("ALTER ROLE {user} BYPASSRLS;"),
+            ),
+            (
+                table.publication.is_none() && !table.may_publish,
+                self.publication_sql(table),
+            ),
+        ];
+        let steps = String::from_iter(
+            steps
+                .into_iter()
+                .filter(|(is_needed, _)| *is_needed)
+                .map(|(_, sql)| format!("\n  {sql}")),
+        );
+        if !steps.is_empty() {
+            return Err(Error::invalid(format!(
+                "cannot follow {} yet. As an administrator of the database, run:{steps}",
+                table.name
+            )));
+        }
+        Ok(setup.keeps_all_wal)
+    }
+
+    pub(in crate::cli::follow) async fn has_free_slot(&mut self) -> Result<bool> {
+        let setup: Setup = self.ask(SETUP_SQL).await?;
+        Ok(setup.slots.len() < setup.slots_max)
+    }
+
+    fn publication_sql(&self, table: &Table) -> String {
+        format!(
+            "DROP PUBLICATION IF EXISTS {0}; CREATE PUBLICATION {0} FOR TABLE {1} WITH (publish_via_partition_root = true);",
+            self.slot,
+            table.source()
+        )
+    }
+
+    pub(in crate::cli::follow) async fn publish(&mut self, table: &Table) -> Result<()> {
+        self.ask(&self.publication_sql(table)).await
+    }
+
+    pub(in crate::cli::follow) async fn drop_publication(&mut self) -> Result<()> {
+        self.ask(&format!("DROP PUBLICATION IF EXISTS {}", self.slot))
+            .await
+    }
+
+    pub(in crate::cli::follow) async fn drop_slot(&mut self) -> Result<()> {
+        self.ask(&format!("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{}'", self.slot)).await
+    }
+
+    fn lock_key(&self) -> u32 {
+        xxhash_rust::xxh3::xxh3_64(self.slot.as_bytes()) as u32
+    }
+
+    /// Becomes the only user of the slot until this connection ends, unless another is. That spares two followers from undoing each
+    /// other's copies; what keeps the documents right is the position.
+    pub(in crate::cli::follow) async fn try_lock(&mut self) -> Result<bool> {
+        self.ask(&format!(
+            "SELECT to_json(pg_try_advisory_lock({}::int8))",
+            self.lock_key()
+        ))
+        .await
+    }
+
+    /// Ends the connections of another follower that hold the lock or read the slot.
+    pub(in crate::cli::follow) async fn disconnect_others(&mut self) -> Result<()> {
+        let sql = format!(
+            "SELECT to_json(count(pg_terminate_backend(pid, 5000))) FROM (
+                SELECT active_pid FROM pg_replication_slots WHERE slot_name = '{}'
+                UNION SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted AND (classid, objid::int8, objsubid) = (0, {}, 1)
+                    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+            ) others(pid) WHERE pid <> pg_backend_pid()",
+            self.slot,
+            self.lock_key()
+        );
+        self.ask::<u64>(&sql).await.map(drop)
+    }
+
+    pub(in crate::cli::follow) async fn status(&mut self) -> Result<SlotStatus> {
+        self.ask(&format!("EXECUTE status('{}')", self.slot)).await
+    }
+
+    /// Whether a migration waits for the table, and with it every query that came later.
+    pub(in crate::cli::follow) async fn is_awaited(&mut self, table: &Table) -> Result<bool> {
+        let sql = format!(
+            "SELECT to_json(EXISTS (SELECT FROM pg_locks WHERE relation = {} AND mode = 'AccessExclusiveLock' AND NOT granted))",
+            table.id
+        );
+        self.ask(&sql).await
+    }
+
+    /// Commits an empty transaction. The stream reports no position inside a record that is not flushed, nor the start of a page.
+    pub(in crate::cli::follow) async fn flush_log(&mut self) -> Result<()> {
+        self.ask::<String>("SELECT to_json(pg_logical_emit_message(true, 'elacsym', ''::text))")
+            .await
+            .map(drop)
+    }
+}

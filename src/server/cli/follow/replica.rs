@@ -1,0 +1,240 @@
+//! The namespaces that hold a table. Its name is an alias, since a new copy must replace the old one at once.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::cursor::{Cursor, State};
+use crate::cli::client::{Call, Client, NamespaceCall};
+use crate::error::{Error, ErrorKind, Result};
+use crate::runtime::clock::within_ms;
+use crate::runtime::{OsEntropy, SystemClock};
+use crate::types::position::{POSTGRES, Position};
+use crate::types::{Clock, Entropy, NamespaceName};
+
+/// Between the alias and the number of a copy.
+const INFIX: &str = "-pg";
+/// The wait for a server, milliseconds. It is longer than a server lets a request run by default.
+const RESPONSE_MS_MAX: u64 = 120_000;
+
+async fn in_time(call: impl Future<Output = Result<Value>> + Send) -> Result<Value> {
+    let response = within_ms(RESPONSE_MS_MAX, Box::pin(call)).await;
+    response.unwrap_or_else(|| {
+        Err(Error::unavailable(
+            "the server has not answered for two minutes",
+        ))
+    })
+}
+
+fn existing(response: Result<Value>) -> Result<Option<Value>> {
+    match response {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        response => response.map(Some),
+    }
+}
+
+/// A copy of a table.
+pub(super) struct Replica<'a> {
+    client: &'a Client,
+    pub(super) name: NamespaceName,
+    /// The position as it was last read or written, on which the next write is conditional.
+    position: Position,
+}
+
+impl<'a> Replica<'a> {
+    /// Reads the position of a namespace; `None` if there is no such namespace.
+    pub(super) async fn open(client: &'a Client, name: &NamespaceName) -> Result<Option<Self>> {
+        let metadata =
+            existing(in_time(client.call_namespace(name, NamespaceCall::Metadata)).await)?;
+        Ok(metadata.map(|mut metadata| Self {
+            client,
+            name: name.clone(),
+            position: serde_json::from_value(metadata["positions"][POSTGRES].take())
+                .unwrap_or_default(),
+        }))
+    }
+
+    /// `None` after a restore or an undo.
+    pub(super) fn cursor(&self) -> Option<Cursor> {
+        Cursor::parse(&self.position)
+    }
+
+    async fn call(&self, call: NamespaceCall<'_>) -> Result<Value> {
+        in_time(self.client.call_namespace(&self.name, call)).await
+    }
+
+    fn position_change(&self, cursor: &Cursor) -> (Value, Position) {
+        let nonce = format!("{:016x}", OsEntropy.next_u128() as u64);
+        let committed_at = SystemClock::new().now().to_rfc3339();
+        let next = Cursor {
+            committed_at,
+            nonce,
+            ..cursor.clone()
+        }
+        .to_position();
+        (
+            json!({"source": POSTGRES, "from": self.position, "to": next}),
+            next,
+        )
+    }
+
+    /// Commits the fields of a write together with a cursor, unless another writer has moved the position. After an error, the
+    /// outcome is known only if the server has refused the write.
+    pub(super) async fn commit(&mut self, fields: &str, cursor: &Cursor) -> Result<()> {
+        let (change, next) = self.position_change(cursor);
+        let body = format!("{{\"create_namespace\":false,\"position\":{change}{fields}}}");
+        in_time(self.client.write_text(&self.name, body)).await?;
+        self.position = next;
+        Ok(())
+    }
+
+    /// Commits the fields of a write whatever the position is, and leaves that as it is.
+    pub(super) async fn repair(&self, fields: &str) -> Result<()> {
+        let body = format!("{{\"create_namespace\":false{fields}}}");
+        in_time(self.client.write_text(&self.name, body))
+            .await
+            .map(drop)
+    }
+
+    /// Commits a state in which it has no offset.
+    pub(super) async fn mark(&mut self, state: State, fallback: &Cursor) -> Result<()> {
+        let cursor = self.cursor().unwrap_or_else(|| fallback.clone());
+        self.commit("", &Cursor { state, ..cursor }).await
+    }
+
+    /// The documents that a filter matches, in the order of their ids.
+    pub(super) async fn query(
+        &self,
+        filter: Value,
+        limit: usize,
+        attributes: &[&str],
+    ) -> Result<Vec<Value>> {
+        let query = json!({"rank_by": ["id", "asc"], "filters": filter, "limit": limit, "include_attributes": attributes, "vector_encoding": "base64"});
+        let rows = self.call(NamespaceCall::Query(&query)).await?["rows"].take();
+        serde_json::from_value(rows).map_err(|error| {
+            Error::unavailable("the server has returned no rows").with_source(error)
+        })
+    }
+
+    /// The documents that exist among some, by their ids as JSON.
+    pub(super) async fn fetch(
+        &self,
+        ids: &[&str],
+        attributes: &[&str],
+    ) -> Result<BTreeMap<String, Value>> {
+        let values = Value::from_iter(ids.iter().filter_map(|id| id.parse::<Value>().ok()));
+        let rows = self
+            .query(json!(["id", "In", values]), ids.len(), attributes)
+            .await?;
+        Ok(rows
+            .into_iter()
+            .map(|row| (row["id"].to_string(), row))
+            .collect())
+    }
+
+    /// Deletes the namespace, unless somebody has taken a snapshot of it. Returns whether it has.
+    pub(super) async fn discard(&self) -> Result<bool> {
+        let listing = existing(self.call(NamespaceCall::ListSnapshots).await)?.unwrap_or_default();
+        if listing["snapshots"].get(0).is_some() {
+            return Ok(false);
+        }
+        existing(self.call(NamespaceCall::Delete).await).map(|_| true)
+    }
+}
+
+/// All copies of a table.
+pub(super) struct Replicas<'a> {
+    client: &'a Client,
+    alias: &'a NamespaceName,
+    /// The namespace that the alias stands for.
+    pub(super) served: Option<NamespaceName>,
+    /// The oldest first.
+    pub(super) all: Vec<Replica<'a>>,
+    last_number: u64,
+}
+
+impl<'a> Replicas<'a> {
+    /// Errors: `InvalidRequest` if the name has another use; those of the server.
+    pub(super) async fn find(client: &'a Client, alias: &'a NamespaceName) -> Result<Self> {
+        let prefix = format!("{alias}{INFIX}");
+        let target = existing(in_time(client.call(Call::Alias { name: alias })).await)?;
+        let served = target
+            .as_ref()
+            .and_then(|target| target["namespace"].as_str())
+            .map(NamespaceName::parse)
+            .transpose()?;
+        let number_of = |name: &str| name.strip_prefix(&prefix)?.parse::<u64>().ok();
+        let is_taken = match &served {
+            Some(name) => number_of(name.as_str()).is_none(),
+            None => Replica::open(client, alias).await?.is_some(),
+        };
+        if is_taken {
+            return Err(Error::invalid(format!(
+                "`{alias}` is a namespace or an alias that follows no table: delete it, or choose another --namespace"
+            )));
+        }
+        let listing = in_time(client.call(Call::ListNamespaces {
+            prefix: &prefix,
+            cursor: None,
+        }))
+        .await?;
+        let names = listing["namespaces"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|entry| entry["id"].as_str());
+        let names = names.chain(served.as_ref().map(NamespaceName::as_str));
+        let names =
+            BTreeMap::from_iter(names.filter_map(|name| Some((number_of(name)?, name.to_owned()))));
+        let mut all = Vec::new();
+        for name in names.values() {
+            let replica = Replica::open(client, &NamespaceName::parse(name)?).await?;
+            all.extend(replica.filter(|replica| {
+                replica.cursor().is_some() || served.as_ref() == Some(&replica.name)
+            }));
+        }
+        Ok(Self {
+            client,
+            alias,
+            served,
+            all,
+            last_number: names.keys().last().copied().unwrap_or(0),
+        })
+    }
+
+    /// Creates the namespace of a further copy.
+    pub(super) async fn create(
+        &mut self,
+        creation: &Value,
+        cursor: &Cursor,
+    ) -> Result<Replica<'a>> {
+        self.last_number += 1;
+        let name = NamespaceName::parse(&format!("{}{INFIX}{}", self.alias, self.last_number))?;
+        let mut replica = Replica {
+            client: self.client,
+            name,
+            position: Position::default(),
+        };
+        let (change, next) = replica.position_change(cursor);
+        let mut body = creation.clone();
+        body["create_namespace"] = true.into();
+        body["position"] = change;
+        replica.call(NamespaceCall::Write(&body)).await?;
+        replica.position = next;
+        Ok(replica)
+    }
+
+    /// Lets the alias stand for a namespace, unless another follower has switched it meanwhile.
+    pub(super) async fn serve(&mut self, name: &NamespaceName) -> Result<()> {
+        if self.served.as_ref() != Some(name) {
+            let body = json!({"namespace": name.as_str(), "if_namespace": self.served.as_ref().map(NamespaceName::as_str)});
+            in_time(self.client.call(Call::PutAlias {
+                name: self.alias,
+                body: &body,
+            }))
+            .await?;
+            self.served = Some(name.clone());
+        }
+        Ok(())
+    }
+}

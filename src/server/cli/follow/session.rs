@@ -1,0 +1,318 @@
+//! A connected run for a table, and its commits. After any failure the session ends, and the next starts from the stored position.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::changes::{Batch, Field, Key, Row, Size};
+use super::cursor::{Cursor, Shape, State};
+use super::mapping::ColumnMap;
+use super::postgres::{Connection, Database, SlotStatus, Table, data_row};
+use super::replica::Replica;
+use super::{Follower, body};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::runtime::clock::{sleep_ms, within_ms};
+use crate::types::Clock;
+
+/// Rows that one query asks for by their keys.
+pub(super) const LOOKUP_ROWS: usize = 256;
+/// The time between two looks at the slot during a long wait, milliseconds. They also keep the connection and its lock.
+const WAIT_TICK_MS: u64 = 5_000;
+const RETRIES_MAX: u32 = 20;
+const RETRY_MS: u64 = 250;
+/// A write that fails after this long is taken for too large, as when a model is slow.
+const SLOW_WRITE_MS: u64 = 30_000;
+
+/// The table as a session has found it.
+pub(super) struct Source<'a> {
+    pub(super) follower: &'a Follower<'a>,
+    pub(super) database: Database<'a>,
+    pub(super) system: String,
+    pub(super) table: Table,
+    pub(super) mapping: ColumnMap,
+    pub(super) status: SlotStatus,
+}
+
+impl Source<'_> {
+    pub(super) fn shape(&self) -> Shape {
+        Shape::of(&self.system, &self.table, &self.mapping)
+    }
+}
+
+/// Reads the state of the slot into the metrics.
+pub(super) async fn observe(
+    follower: &Follower<'_>,
+    database: &mut Database<'_>,
+) -> Result<SlotStatus> {
+    let status = database.status().await?;
+    follower
+        .metrics
+        .retained_wal_bytes
+        .set(status.retained_bytes().cast_signed());
+    follower
+        .metrics
+        .lag_bytes
+        .set(status.lag_bytes().cast_signed());
+    Ok(status)
+}
+
+/// Awaits work that may take long.
+pub(super) async fn patiently<T>(
+    follower: &Follower<'_>,
+    database: &mut Database<'_>,
+    work: impl Future<Output = Result<T>> + Send,
+) -> Result<T> {
+    let mut work = Box::pin(work);
+    loop {
+        if let Some(outcome) = within_ms(WAIT_TICK_MS, &mut work).await {
+            return outcome;
+        }
+        observe(follower, database).await?;
+    }
+}
+
+/// The next row of a query for the columns of a mapping.
+pub(super) async fn next_row(
+    connection: &mut Connection,
+    mapping: &ColumnMap,
+) -> Result<Option<Row>> {
+    let bytes = connection.next_row().await?;
+    bytes
+        .map(|bytes| mapping.row(&data_row(&bytes)?))
+        .transpose()
+}
+
+pub(super) struct Session<'a> {
+    pub(super) source: Source<'a>,
+    pub(super) replica: Replica<'a>,
+    /// The cursor of the next commit.
+    pub(super) cursor: Cursor,
+}
+
+impl Session<'_> {
+    pub(super) fn limit(&self) -> Size {
+        self.source
+            .follower
+            .limit
+            .current(self.source.mapping.has_embeddings())
+    }
+
+    /// Records that the table must be copied again, and returns the error that ends the session.
+    pub(super) async fn abandon(&mut self, reason: &str) -> Error {
+        let outcome = self.replica.mark(State::Outdated, &self.cursor).await;
+        outcome.err().unwrap_or_else(|| Error::unavailable(reason))
+    }
+
+    /// Checks that no migration has changed the rows without a message, as a new column with a default does.
+    pub(super) async fn check_shape(&mut self) -> Result<()> {
+        let source = &mut self.source;
+        let table = source.database.describe_locked(&source.table).await?;
+        if table == source.table {
+            return Ok(());
+        }
+        table.check()?;
+        let mapping = ColumnMap::new(&source.follower.plan, &table)?;
+        let shape = Shape::of(&source.system, &table, &mapping);
+        if let Some(reason) = self.cursor.shape.difference(&shape) {
+            return Err(self.abandon(reason).await);
+        }
+        self.cursor.shape = shape;
+        source.table = table;
+        source.mapping = mapping;
+        Ok(())
+    }
+
+    /// Commits a batch with the cursor.
+    pub(super) async fn commit(&mut self, mut batch: Batch) -> Result<()> {
+        let follower = self.source.follower;
+        let began_ms = follower.clock.monotonic_ms();
+        let outcome = async {
+            self.complete_from_documents(&mut batch).await?;
+            self.complete_from_table(&mut batch).await?;
+            self.write(&mut batch).await
+        };
+        if let Err(error) = Box::pin(outcome).await {
+            if error.code() == Code::ByFilterTooMuch {
+                return Err(self
+                    .abandon("TRUNCATE has removed more rows than one commit can")
+                    .await);
+            }
+            let is_over_quota = error.kind() == ErrorKind::QuotaExceeded
+                && error.message().starts_with("Batch size");
+            if error.code() == Code::TooLarge
+                || is_over_quota
+                || follower.clock.monotonic_ms() - began_ms > SLOW_WRITE_MS
+            {
+                follower.limit.halve(batch.size);
+            }
+            return Err(error);
+        }
+        follower.limit.count_success(batch.size);
+        follower.metrics.changes.inc_by(batch.size.rows as u64);
+        follower
+            .metrics
+            .rows_set_aside
+            .inc_by(batch.set_aside.len() as u64);
+        for row in &batch.set_aside {
+            follower.say(format_args!("set aside the row {row}"));
+        }
+        Ok(())
+    }
+
+    /// Sends the write, again without each row that the server refuses.
+    async fn write(&mut self, batch: &mut Batch) -> Result<()> {
+        let Source {
+            follower,
+            database,
+            mapping,
+            status,
+            ..
+        } = &mut self.source;
+        let n_set_aside = self.cursor.rows_set_aside;
+        let mut n_retries = 0;
+        self.cursor.retained_wal_bytes = status.retained_bytes();
+        loop {
+            self.cursor.rows_set_aside = n_set_aside + batch.set_aside.len() as u64;
+            self.cursor.last_set_aside = batch
+                .set_aside
+                .last()
+                .cloned()
+                .or(self.cursor.last_set_aside.take());
+            let fields = body::encode(mapping, batch);
+            let began_ms = follower.clock.monotonic_ms();
+            let Err(error) = patiently(
+                follower,
+                database,
+                self.replica.commit(&fields, &self.cursor),
+            )
+            .await
+            else {
+                return Ok(());
+            };
+            let is_prompt = follower.clock.monotonic_ms() < began_ms + WAIT_TICK_MS;
+            if let Some(key) = body::refused_row(batch, &error) {
+                batch.put_aside(key, error.message());
+            } else if error.kind() == ErrorKind::Unavailable && is_prompt && n_retries < RETRIES_MAX
+            {
+                // A copy keeps its snapshot through a short refusal. If the write has applied after all, the position fences this one.
+                n_retries += 1;
+                sleep_ms(RETRY_MS).await;
+            } else {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Reads what a patch cannot keep: the unchanged fields and the embeddings of a row with a new key. Once a row was set aside, it
+    /// also finds the patches that would meet no document.
+    async fn complete_from_documents(&self, batch: &mut Batch) -> Result<()> {
+        let mapping = &self.source.mapping;
+        let may_be_missing = self.cursor.rows_set_aside > 0;
+        let (mut moved, mut patched) = (Vec::new(), Vec::new());
+        for (key, version) in &mut batch.rows {
+            let Some((stored_id, version)) = version
+                .as_mut()
+                .and_then(|version| Some((version.stored_id.clone()?, version)))
+            else {
+                continue;
+            };
+            if stored_id != key.id && (version.is_partial() || mapping.has_embeddings()) {
+                moved.push((stored_id, version));
+            } else if version.is_partial() && may_be_missing {
+                patched.push((stored_id, version));
+            }
+        }
+        for versions in patched.chunks_mut(LOOKUP_ROWS) {
+            let ids = Vec::from_iter(versions.iter().map(|(id, _)| id.as_str()));
+            let documents = self.replica.fetch(&ids, &[]).await?;
+            for (_, version) in versions {
+                version.stored_id.take_if(|id| !documents.contains_key(id));
+            }
+        }
+        let names = mapping
+            .attributes
+            .iter()
+            .flat_map(|attribute| [Some(&attribute.name), attribute.embedding.as_ref()]);
+        let names = Vec::from_iter(names.flatten().map(String::as_str));
+        let mut n_bytes = 0;
+        for versions in moved.chunks_mut(LOOKUP_ROWS) {
+            self.check_memory(n_bytes)?;
+            let ids = Vec::from_iter(versions.iter().map(|(id, _)| id.as_str()));
+            let documents = self.replica.fetch(&ids, &names).await?;
+            for (id, version) in versions {
+                let Some(document) = documents.get(id) else {
+                    version.stored_id = None;
+                    continue;
+                };
+                let stored = |name: &str| {
+                    document
+                        .get(name)
+                        .filter(|value| !value.is_null())
+                        .map(Value::to_string)
+                };
+                let field = |place: usize| {
+                    stored(&mapping.attributes[place].name).map_or(Field::Absent, Field::Json)
+                };
+                version.complete(field);
+                for (place, attribute) in mapping.attributes.iter().enumerate() {
+                    let name = attribute
+                        .embedding
+                        .as_ref()
+                        .filter(|_| version.fields[place] == field(place));
+                    version
+                        .vectors
+                        .extend(name.and_then(|name| Some((name.clone(), stored(name)?))));
+                }
+                n_bytes += document.to_string().len();
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the unchanged fields of rows that have no document. The table may be ahead, but its later changes then follow.
+    async fn complete_from_table(&mut self, batch: &mut Batch) -> Result<()> {
+        let lacking =
+            body::versions(batch, true).filter(|(_, version)| version.stored_id.is_none());
+        let keys: Vec<Key> = lacking.map(|(key, _)| key.clone()).collect();
+        let mut n_bytes = 0;
+        for keys in keys.chunks(LOOKUP_ROWS) {
+            self.check_memory(n_bytes)?;
+            let Source {
+                database,
+                mapping,
+                table,
+                ..
+            } = &mut self.source;
+            database
+                .connection
+                .start(&mapping.rows_of_sql(table, keys))
+                .await?;
+            let mut rows = BTreeMap::new();
+            while let Some(row) = next_row(&mut database.connection, mapping).await? {
+                n_bytes += row.bytes();
+                rows.insert(row.key, row.fields);
+            }
+            for key in keys {
+                match (rows.remove(key), batch.rows.get_mut(key)) {
+                    (Some(Ok(fields)), Some(Some(version))) => {
+                        version.complete(|place| fields[place].clone())
+                    }
+                    (Some(Err(problem)), _) => batch.put_aside(key.clone(), &problem),
+                    _ => drop(batch.rows.insert(key.clone(), None)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_memory(&self, n_bytes: usize) -> Result<()> {
+        if n_bytes <= self.source.follower.limit.bytes_max {
+            return Ok(());
+        }
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            Code::TooLarge,
+            "the unchanged values of the changed rows exceed --commit-size",
+        ))
+    }
+}

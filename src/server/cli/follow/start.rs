@@ -1,0 +1,222 @@
+//! The start of a session: it goes on from the stored position if that still fits the database, and otherwise copies anew.
+
+use super::Follower;
+use super::cursor::{Cursor, State};
+use super::mapping::ColumnMap;
+use super::postgres::{Database, Snapshot, identify_system};
+use super::replica::{Replica, Replicas};
+use super::session::{Session, Source, observe, patiently};
+use crate::error::{Error, Result};
+use crate::runtime::clock::sleep_ms;
+
+/// The time between two attempts of a second follower to take over, milliseconds.
+const STANDBY_MS: u64 = 500;
+
+impl<'a> Source<'a> {
+    pub(super) async fn read(
+        follower: &'a Follower<'a>,
+        mut database: Database<'a>,
+    ) -> Result<Self> {
+        let status = observe(follower, &mut database).await?;
+        let table = database.describe().await?;
+        table.check()?;
+        let mapping = ColumnMap::new(&follower.plan, &table)?;
+        let system = identify_system(database.address).await?;
+        Ok(Self {
+            follower,
+            database,
+            system,
+            table,
+            mapping,
+            status,
+        })
+    }
+
+    fn new_cursor(&self) -> Cursor {
+        Cursor {
+            database: self.database.address.database.clone(),
+            table: self.table.name.clone(),
+            shape: self.shape(),
+            ..Cursor::default()
+        }
+    }
+
+    /// The reason why a copy cannot go on, if it cannot.
+    async fn obstacle(&mut self, cursor: Option<&Cursor>) -> Result<Option<&'static str>> {
+        let Some(cursor) = cursor else {
+            return Ok(Some("a restore or an undo has removed the position"));
+        };
+        Ok(match cursor.state {
+            State::Preparing | State::Outdated | State::Stopped => Some("the last copy has ended"),
+            State::Copying if !self.database.has_free_slot().await? => {
+                Some("no slot is free to resume the copy")
+            }
+            State::Copying | State::Following => cursor
+                .shape
+                .difference(&self.shape())
+                .or(self.status.gap_after(cursor.lsn)),
+        })
+    }
+
+    /// Takes a snapshot in which the table is as it was described. After a rewrite, an older snapshot would find it empty.
+    pub(super) async fn snapshot(&mut self, slot: &str, is_temporary: bool) -> Result<Snapshot> {
+        let snapshot = Snapshot::take(self.database.address, slot, is_temporary, &self.table);
+        let snapshot = patiently(self.follower, &mut self.database, snapshot).await?;
+        if self.database.describe().await? != self.table {
+            return Err(Error::unavailable(
+                "the table was altered while its snapshot was taken",
+            ));
+        }
+        Ok(snapshot)
+    }
+
+    /// Makes an empty namespace beside the others, and a new slot. The namespace comes first, so that a refusal by the server leaves
+    /// nothing in the database.
+    async fn begin_copy(mut self, replicas: &mut Replicas<'a>) -> Result<(Session<'a>, Snapshot)> {
+        let (follower, mut cursor) = (self.follower, self.new_cursor());
+        let is_fresh = |replica: &mut Replica<'_>| {
+            replica.cursor().is_some_and(|stored| {
+                stored.state == State::Preparing && stored.shape.mapping == cursor.shape.mapping
+            })
+        };
+        let replica = match replicas.all.pop_if(is_fresh) {
+            Some(replica) => replica,
+            None => replicas.create(&self.mapping.creation, &cursor).await?,
+        };
+        // After a failover, the offset of the old copy could satisfy a query for a later transaction.
+        for old in &mut replicas.all {
+            if old
+                .cursor()
+                .is_none_or(|stored| stored.state != State::Outdated)
+            {
+                old.mark(State::Outdated, &cursor).await?;
+            }
+        }
+        if replicas
+            .all
+            .iter()
+            .all(|old| replicas.served.as_ref() != Some(&old.name))
+        {
+            replicas.serve(&replica.name).await?;
+        }
+        follower.note_start();
+        self.database.drop_slot().await?;
+        if self.table.publication.is_none() {
+            self.database.publish(&self.table).await?;
+            self.table = self.database.describe_fit().await?;
+            self.mapping = ColumnMap::new(&follower.plan, &self.table)?;
+            if self.mapping.fingerprint() != cursor.shape.mapping {
+                return Err(Error::unavailable(
+                    "the table was altered while it was published",
+                ));
+            }
+        }
+        let snapshot = self.snapshot(&follower.plan.slot, false).await?;
+        cursor = Cursor {
+            state: State::Copying,
+            lsn: snapshot.position,
+            ..self.new_cursor()
+        };
+        Ok((
+            Session {
+                source: self,
+                replica,
+                cursor,
+            },
+            snapshot,
+        ))
+    }
+}
+
+/// Connects, and waits while another follower has the table.
+async fn take_over<'a>(follower: &'a Follower<'a>) -> Result<Database<'a>> {
+    let mut database = follower.connect().await?;
+    if !database.try_lock().await? {
+        follower.say(format_args!(
+            "another follower uses the slot `{}`: waiting to take over",
+            follower.plan.slot
+        ));
+        follower.note_start();
+        while !database.try_lock().await? {
+            sleep_ms(STANDBY_MS).await;
+        }
+    }
+    Ok(database)
+}
+
+/// Runs one session, which ends without an error only if the following was stopped.
+pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
+    let mut database = take_over(follower).await?;
+    observe(follower, &mut database).await?;
+    database.describe_fit().await?;
+    let mut source = Source::read(follower, database).await?;
+    let mut replicas = Replicas::find(follower.client, &follower.plan.name).await?;
+    let cursor = replicas.all.last().and_then(Replica::cursor);
+    match &cursor {
+        Some(cursor) if cursor.state == State::Stopped && follower.has_started() => return Ok(()),
+        Some(cursor)
+            if cursor.state != State::Stopped
+                && (&cursor.database, &cursor.table)
+                    != (&follower.address.database, &source.table.name) =>
+        {
+            return Err(Error::invalid(format!(
+                "`{}` follows {} of the database `{}`: end that with --stop, or choose another --namespace",
+                follower.plan.name, cursor.table, cursor.database
+            )));
+        }
+        _ => {}
+    }
+    let obstacle = source.obstacle(cursor.as_ref()).await?;
+    let mut session = match (replicas.all.pop_if(|_| obstacle.is_none()), cursor) {
+        (Some(replica), Some(cursor)) => {
+            follower.note_start();
+            let cursor = Cursor {
+                shape: source.shape(),
+                ..cursor
+            };
+            let mut session = Session {
+                source,
+                replica,
+                cursor,
+            };
+            if session.cursor.state == State::Copying {
+                Box::pin(session.resume_copy()).await?;
+            }
+            session
+        }
+        _ => {
+            if let Some(reason) = obstacle.filter(|_| !replicas.all.is_empty()) {
+                follower.say(format_args!("copying the table again, since {reason}"));
+            }
+            let (mut session, snapshot) = Box::pin(source.begin_copy(&mut replicas)).await?;
+            session.commit(Default::default()).await?;
+            discard_unserved(follower, &mut replicas).await?;
+            Box::pin(session.copy(snapshot)).await?;
+            session
+        }
+    };
+    replicas.serve(&session.replica.name).await?;
+    Box::pin(session.stream(&mut replicas)).await
+}
+
+/// Deletes the other copies, except one that the alias stands for.
+pub(super) async fn discard_unserved(
+    follower: &Follower<'_>,
+    replicas: &mut Replicas<'_>,
+) -> Result<()> {
+    let served = replicas.served.clone();
+    let unserved = Vec::from_iter(
+        replicas
+            .all
+            .extract_if(.., |replica| served.as_ref() != Some(&replica.name)),
+    );
+    for replica in unserved {
+        if !replica.discard().await? {
+            follower.say(format_args!(
+                "keeping the old copy `{}`, since it has snapshots",
+                replica.name
+            ));
+        }
+    }
+    Ok(())
+}

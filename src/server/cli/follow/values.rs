@@ -1,0 +1,396 @@
+//! The types of PostgreSQL as those of attributes, and their texts as JSON. Pure.
+
+use serde_json::{Map, Value, json};
+
+use super::postgres::Column;
+use crate::rows::json;
+use crate::types::limits;
+
+/// The digits of a `numeric` that always fit an `int`.
+const INTEGER_DIGITS_MAX: i32 = 18;
+/// The dimensions of an array in PostgreSQL.
+const ARRAY_DEPTH_MAX: usize = 6;
+
+/// A value, or why it cannot be stored.
+pub(super) type Conversion<T> = Result<T, String>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Element {
+    Int,
+    Float,
+    Bool,
+    Uuid,
+    Time,
+    Text,
+    Json,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Single(Element),
+    List(Element),
+    /// An array as JSON.
+    Nested(Element),
+    Bytes,
+    Vector {
+        dims: i32,
+        is_half: bool,
+    },
+    /// A vector without a fixed size.
+    Numbers,
+    Sparse,
+}
+
+impl Element {
+    fn of(column: &Column) -> Self {
+        let (precision, scale) = (
+            (column.base_modifier - 4) >> 16,
+            (column.base_modifier - 4) & 0xffff,
+        );
+        match column.base_type.as_str() {
+            "int2" | "int4" | "int8" => Self::Int,
+            "numeric" if scale == 0 && (1..=INTEGER_DIGITS_MAX).contains(&precision) => Self::Int,
+            "float4" | "float8" | "numeric" => Self::Float,
+            "bool" => Self::Bool,
+            "uuid" => Self::Uuid,
+            "timestamptz" | "timestamp" | "date" => Self::Time,
+            "json" | "jsonb" => Self::Json,
+            _ => Self::Text,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Int => "int",
+            Self::Float => "float",
+            Self::Bool => "bool",
+            Self::Uuid => "uuid",
+            Self::Time => "datetime",
+            Self::Text => "string",
+            Self::Json => "json",
+        }
+    }
+
+    /// `None` for what is no number or no time, such as an infinity.
+    fn convert(self, text: &str) -> Conversion<Option<String>> {
+        Ok(Some(match self {
+            Self::Int | Self::Float if matches!(text, "NaN" | "Infinity" | "-Infinity") => {
+                return Ok(None);
+            }
+            Self::Float if !text.parse().is_ok_and(f64::is_finite) => {
+                return Err("the number is beyond the range of a float: use --as-string".to_owned());
+            }
+            Self::Int | Self::Float => text.to_owned(),
+            Self::Bool => (text == "t").to_string(),
+            Self::Time if text.ends_with("infinity") => return Ok(None),
+            Self::Time => time(text).ok_or_else(|| {
+                format!("expected a year from 1 to 9999, found `{text}`: use --as-string")
+            })?,
+            Self::Uuid | Self::Text => quote(text),
+            Self::Json => {
+                let value: Value = serde_json::from_str(text)
+                    .map_err(|error| format!("{error}: use --as-string"))?;
+                if value.is_null() {
+                    return Ok(None);
+                }
+                json::text(&value)
+                    .map_err(|error| error.message().to_owned())?
+                    .to_string()
+            }
+        }))
+    }
+}
+
+/// A text in JSON.
+pub(super) fn quote(text: &str) -> String {
+    serde_json::to_string(text).unwrap_or_default()
+}
+
+/// Converts a date, or a time in UTC, and cuts it to milliseconds.
+fn time(text: &str) -> Option<String> {
+    let text = text.strip_suffix("+00").unwrap_or(text);
+    let (date, clock) = text.split_once([' ', 'T']).unwrap_or((text, "00:00:00"));
+    let (seconds, fraction) = clock.split_once('.').unwrap_or((clock, ""));
+    let is_usual = date.len() == 10 && !clock.ends_with("BC");
+    is_usual.then(|| format!("\"{date}T{seconds}.{fraction:0<3.3}Z\""))
+}
+
+fn bytes(text: &str) -> Option<String> {
+    let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
+    let bytes: Vec<u8> = text
+        .strip_prefix("\\x")?
+        .as_bytes()
+        .chunks(2)
+        .map(byte)
+        .collect::<Option<_>>()?;
+    Some(base64(&bytes))
+}
+
+fn base64(bytes: &[u8]) -> String {
+    format!("\"{}\"", base64_simd::STANDARD.encode_to_string(bytes))
+}
+
+fn vector(text: &str) -> Option<String> {
+    let mut bytes = Vec::with_capacity(text.len() / 2);
+    for number in text.strip_prefix('[')?.strip_suffix(']')?.split(',') {
+        bytes.extend(number.parse::<f32>().ok()?.to_le_bytes());
+    }
+    Some(base64(&bytes))
+}
+
+/// The text counts dimensions from 1, and pgvector's clients from 0.
+fn sparse(text: &str) -> Option<String> {
+    let (entries, _dims) = text.strip_prefix('{')?.split_once('}')?;
+    let entry = |entry: &str| {
+        let (dim, weight) = entry.split_once(':')?;
+        Some((
+            (dim.parse::<i64>().ok()? - 1).to_string(),
+            weight.parse::<f32>().ok()?.into(),
+        ))
+    };
+    let entries: Map<String, Value> = entries
+        .split_terminator(',')
+        .map(entry)
+        .collect::<Option<_>>()?;
+    Some(Value::from(entries).to_string())
+}
+
+/// Converts an array. Unless `is_nested`, it must have one dimension and no null.
+fn array(text: &str, element: Element, is_nested: bool) -> Conversion<String> {
+    // Bounds other than the usual ones come first, as in `[0:1]={1,2}`.
+    let mut letters = text[text.find('{').unwrap_or(0)..].chars().peekable();
+    let (mut output, mut depth) = (String::with_capacity(text.len()), 0);
+    let depth_max = if is_nested { ARRAY_DEPTH_MAX } else { 1 };
+    while let Some(letter) = letters.next() {
+        let mut item = String::new();
+        match letter {
+            '{' if depth == depth_max => {
+                return Err("expected one dimension, found more: use --as-json".to_owned());
+            }
+            '{' | '}' | ',' => {
+                depth = depth + usize::from(letter == '{') - usize::from(letter == '}');
+                output.push(match letter {
+                    '{' => '[',
+                    '}' => ']',
+                    _ => ',',
+                });
+                continue;
+            }
+            '"' => {
+                while let Some(letter) = letters.next().filter(|letter| *letter != '"') {
+                    item.extend(if letter == '\\' {
+                        letters.next()
+                    } else {
+                        Some(letter)
+                    });
+                }
+            }
+            _ => {
+                item.push(letter);
+                item.extend(std::iter::from_fn(|| {
+                    letters.next_if(|letter| !matches!(letter, ',' | '}'))
+                }));
+            }
+        }
+        let is_null = letter != '"' && item == "NULL";
+        match if is_null {
+            None
+        } else {
+            element.convert(&item)?
+        } {
+            Some(value) => output.push_str(&value),
+            None if is_nested => output.push_str("null"),
+            None => return Err(format!("a list cannot hold {item}: use --as-json")),
+        }
+    }
+    Ok(output)
+}
+
+impl Kind {
+    pub(super) fn of(column: &Column) -> Self {
+        match (column.base_type.as_str(), Element::of(column)) {
+            (_, Element::Json) if column.is_array => Self::Nested(Element::Json),
+            (_, element) if column.is_array => Self::List(element),
+            ("bytea", _) => Self::Bytes,
+            ("vector" | "halfvec", _) if column.base_modifier < 0 => Self::Numbers,
+            (name @ ("vector" | "halfvec"), _) => Self::Vector {
+                dims: column.base_modifier,
+                is_half: name == "halfvec",
+            },
+            ("sparsevec", _) => Self::Sparse,
+            (_, element) => Self::Single(element),
+        }
+    }
+
+    pub(super) fn is_text(self) -> bool {
+        matches!(
+            self,
+            Self::Single(Element::Text) | Self::List(Element::Text)
+        )
+    }
+
+    /// The entry in a schema.
+    pub(super) fn declaration(self) -> Value {
+        match self {
+            Self::Single(element) => json!({"type": element.name()}),
+            Self::List(element) => json!({"type": format!("[]{}", element.name())}),
+            Self::Nested(_) => json!({"type": "json"}),
+            Self::Bytes => json!({"type": "bytes"}),
+            Self::Vector { dims, is_half } => {
+                json!({"type": format!("[{dims}]f{}", if is_half { 16 } else { 32 }), "ann": true, "optional": true})
+            }
+            Self::Numbers => json!({"type": "[]float", "filterable": false}),
+            Self::Sparse => {
+                json!({"type": "{}f32", "sparse_knn": {"distance_metric": "dot_product"}})
+            }
+        }
+    }
+
+    /// A value as JSON; `None` if the attribute is absent.
+    pub(super) fn convert(self, text: &str) -> Conversion<Option<String>> {
+        let n_bytes = if self == Self::Bytes {
+            text.len() / 2
+        } else {
+            text.len()
+        };
+        if n_bytes > limits::ATTRIBUTE_VALUE_BYTES_MAX {
+            return Err(format!(
+                "a value has at most {} bytes, found {n_bytes}: leave it out with --columns",
+                limits::ATTRIBUTE_VALUE_BYTES_MAX
+            ));
+        }
+        let value = match self {
+            Self::Single(element) => return element.convert(text),
+            Self::List(element) => Some(array(text, element, false)?),
+            Self::Nested(element) => Some(array(text, element, true)?),
+            Self::Bytes => bytes(text),
+            Self::Vector { .. } => vector(text),
+            Self::Numbers => Some(text.to_owned()),
+            Self::Sparse => sparse(text),
+        };
+        value
+            .map(Some)
+            .ok_or_else(|| format!("cannot read `{text:.40}`: use --as-string"))
+    }
+
+    /// Whether a converted value has a text that is too long for a filter.
+    pub(super) fn has_long_text(self, value: &str) -> bool {
+        let is_long = |item: &Value| {
+            item.as_str()
+                .is_some_and(|text| text.len() > limits::FILTERABLE_VALUE_BYTES_MAX)
+        };
+        self.is_text()
+            && value.len() > limits::FILTERABLE_VALUE_BYTES_MAX
+            && serde_json::from_str(value).is_ok_and(|value: Value| {
+                is_long(&value)
+                    || value
+                        .as_array()
+                        .is_some_and(|items| items.iter().any(is_long))
+            })
+    }
+
+    /// Whether a query has returned the value that was converted. It may spell numbers and times otherwise.
+    pub(super) fn is_same(self, expected: &Value, found: &Value) -> bool {
+        match (expected, found) {
+            (Value::Array(expected), Value::Array(found)) => {
+                expected.len() == found.len()
+                    && expected
+                        .iter()
+                        .zip(found)
+                        .all(|(expected, found)| self.is_same(expected, found))
+            }
+            (Value::Object(expected), Value::Object(found)) => {
+                expected.keys().eq(found.keys())
+                    && expected
+                        .values()
+                        .zip(found.values())
+                        .all(|(expected, found)| self.is_same(expected, found))
+            }
+            (Value::Number(expected), Value::Number(found)) if self == Self::Sparse => {
+                expected.as_f64().map(|number| number as f32)
+                    == found.as_f64().map(|number| number as f32)
+            }
+            (Value::Number(expected), Value::Number(found))
+                if expected.is_f64() || found.is_f64() =>
+            {
+                expected.as_f64() == found.as_f64()
+            }
+            (Value::String(expected), Value::String(found))
+                if matches!(
+                    self,
+                    Self::Single(Element::Time) | Self::List(Element::Time)
+                ) =>
+            {
+                json::microseconds(expected) == json::microseconds(found)
+            }
+            _ => expected == found,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Element::*;
+    use super::Kind::*;
+
+    #[test]
+    fn texts_of_postgres_become_json() {
+        for (kind, text, expected) in [
+            (
+                Single(Time),
+                "2024-02-29 23:59:59.999999+00",
+                Some(r#""2024-02-29T23:59:59.999Z""#),
+            ),
+            (
+                Single(Time),
+                "0001-01-01 00:00:00.5",
+                Some(r#""0001-01-01T00:00:00.500Z""#),
+            ),
+            (
+                Single(Time),
+                "1969-12-31",
+                Some(r#""1969-12-31T00:00:00.000Z""#),
+            ),
+            (Single(Time), "-infinity", None),
+            (Single(Int), "NaN", None),
+            (Single(Json), r#"{"a": 1, "a": 2}"#, Some(r#"{"a":2}"#)),
+            (
+                List(Text),
+                r#"{a,"NULL","",",\"}\\"}"#,
+                Some(r#"["a","NULL","",",\"}\\"]"#),
+            ),
+            (List(Bool), "[0:1]={t,f}", Some("[true,false]")),
+            (List(Int), "{}", Some("[]")),
+            (
+                Nested(Float),
+                "{{1.5,NULL},{NaN,-2}}",
+                Some("[[1.5,null],[null,-2]]"),
+            ),
+            (Bytes, r"\x00ff", Some(r#""AP8=""#)),
+            (Sparse, "{1:0.5,30:-2}/30", Some(r#"{"0":0.5,"29":-2.0}"#)),
+        ] {
+            assert_eq!(
+                kind.convert(text),
+                Ok(expected.map(str::to_owned)),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn value_that_does_not_fit_names_the_flag_that_helps() {
+        for (kind, text, flag) in [
+            (Single(Time), "0044-03-15 BC", "--as-string"),
+            (Single(Time), "0044-03-15 12:00:00+00 BC", "--as-string"),
+            (Single(Time), "10000-01-01", "--as-string"),
+            (Single(Float), "1e400", "--as-string"),
+            (List(Int), "{1,NULL}", "--as-json"),
+            (List(Int), "{{1},{2}}", "--as-json"),
+        ] {
+            assert!(
+                kind.convert(text).expect_err(text).ends_with(flag),
+                "{text}"
+            );
+        }
+    }
+}
