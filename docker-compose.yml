@@ -13,6 +13,10 @@
 #   127.0.0.1:50052         likewise for gRPC
 #   http://127.0.0.1:8404   HAProxy's view of them, at /stats
 #
+# For a table of PostgreSQL that is followed: docker compose --profile postgres up
+#
+#   127.0.0.1:5433          PostgreSQL; user "postgres", password "elacsym-secret". Its table `items` is the namespace `items`
+#
 # To use another store, set S3_ENDPOINT and, as needed, S3_BUCKET, S3_REGION, S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY.
 #
 # All ports are bound to loopback. Change the key and passwords before exposing them.
@@ -108,6 +112,32 @@ services:
     stop_grace_period: 30s
     restart: unless-stopped
 
+  postgres:
+    image: postgres:18
+    profiles: [postgres]
+    command: ["postgres", "-c", "wal_level=logical", "-c", "max_slot_wal_keep_size=10GB"]
+    environment:
+      POSTGRES_PASSWORD: elacsym-secret
+    ports:
+      - "127.0.0.1:5433:5432"
+    volumes:
+      - ./deploy/postgres/items.sql:/docker-entrypoint-initdb.d/items.sql:ro
+      - database:/var/lib/postgresql
+
+  follower:
+    build: .
+    profiles: [postgres]
+    depends_on: [elacsym, postgres]
+    command: ["follow", "--table=public.items", "--search=title", "--metrics-listen=0.0.0.0:9400"]
+    environment:
+      POSTGRES_URL: postgres://postgres:elacsym-secret@postgres:5432/postgres
+      ELACSYM_URL: http://elacsym:3000
+      ELACSYM_API_KEY: elacsym-key
+    # The image's check is that of a server.
+    healthcheck:
+      disable: true
+    restart: unless-stopped
+
   prometheus:
     image: prom/prometheus:v3.13.5
     command: ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]
@@ -139,4 +169,5 @@ volumes:
   cache:
   cache-2:
   cache-3:
+  database:
   metrics:

@@ -9,5 +9,5 @@ scrape_configs:
   - job_name: elacsym
     static_configs:
       - targets: ["elacsym:3000"]
-    # The profile `fleet`. As static targets, these would count as down without it.
-    dns_sd_configs: [{names: [elacsym-2, elacsym-3], type: A, port: 3000}]
+    # The profiles `fleet` and `postgres`. As static targets, these would count as down without them.
+    dns_sd_configs: [{names: [elacsym-2, elacsym-3], type: A, port: 3000}, {names: [follower], type: A, port: 9400}]

@@ -162,3 +162,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} stays behind the commits of other servers"
           runbook: docs/alerts.md#elacsymserverlagging
+      - alert: ElacsymFollowerLagging
+        expr: elacsym_follow_lag_seconds > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} stays behind its table"
+          runbook: docs/alerts.md#elacsymfollowerlagging
+      - alert: ElacsymFollowerRetainsWal
+        expr: elacsym_follow_retained_wal_bytes > 4e9
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} keeps more than 4 GB of WAL in its database"
+          runbook: docs/alerts.md#elacsymfollowerretainswal

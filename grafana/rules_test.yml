@@ -199,3 +199,27 @@ tests:
             exp_annotations:
               summary: bad stays behind the commits of other servers
               runbook: docs/alerts.md#elacsymserverlagging
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_follow_lag_seconds{job="elacsym",instance="good"}', values: "1x60"}
+      - {series: 'elacsym_follow_lag_seconds{job="elacsym",instance="bad"}', values: "600x60"}
+    alert_rule_test:
+      - alertname: ElacsymFollowerLagging
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad stays behind its table
+              runbook: docs/alerts.md#elacsymfollowerlagging
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_follow_retained_wal_bytes{job="elacsym",instance="good"}', values: "1000000x60"}
+      - {series: 'elacsym_follow_retained_wal_bytes{job="elacsym",instance="bad"}', values: "5000000000x60"}
+    alert_rule_test:
+      - alertname: ElacsymFollowerRetainsWal
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: critical}
+            exp_annotations:
+              summary: bad keeps more than 4 GB of WAL in its database
+              runbook: docs/alerts.md#elacsymfollowerretainswal

@@ -38,6 +38,24 @@ test("the health page follows the metrics, and draws the log, a flush and a comp
   await audit(page, "health");
 });
 
+test("the health page shows a followed table, and its texts as text", async (t) => {
+  const server = await serve(t);
+  const cursor = JSON.stringify({
+    table: "public.items",
+    state: "following",
+    lag_ms: 12,
+    retained_wal_bytes: 2048,
+    rows_set_aside: 1,
+    last_set_aside: "(<b>7</b>): too long",
+    committed_at: "2027-01-01T00:00:00.000Z",
+  });
+  await call(server, "POST", "/v2/namespaces/tate", { position: { source: "postgres", from: {}, to: { cursor } } });
+  const page = await visit(t, server, "/console#/health");
+  await page.getByText("The last commit was 12 ms behind").waitFor();
+  await page.getByText("The last one: (<b>7</b>): too long").waitFor();
+  await audit(page, "followed table");
+});
+
 test("the servers page lists this server as connected", async (t) => {
   const page = await visit(t, await serve(t), "/console#/servers");
   await page.getByRole("row", { name: /127\.0\.0\.1:\d+ all Connected/ }).waitFor();

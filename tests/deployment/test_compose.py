@@ -183,7 +183,11 @@ def test_every_panel_has_data_and_the_labels_of_its_legend(stack, path):
             assert set(re.findall(r"{{(\w+)}}", target["legendFormat"])) <= set(labels), target
 
 
-@pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.get("record") or rule["alert"])
+# tests/postgres has the metrics of a follower.
+SERVER_RULES = [rule for rule in RULES if "elacsym_follow_" not in rule["expr"]]
+
+
+@pytest.mark.parametrize("rule", SERVER_RULES, ids=lambda rule: rule.get("record") or rule["alert"])
 def test_every_rule_has_data(stack, rule):
     assert stack.series(rule.get("record") or re.fullmatch(r"(.*) [<>]=? \S+", rule["expr"])[1])
 
@@ -226,6 +230,18 @@ def test_fleet_profile_serves_one_bucket_from_three_servers(processes, collector
     for protocol, port in (("http", 3000), ("grpc", 50051)):
         assert all(front.requests(protocol)[stack.addresses[f"{name}:{port}"]] for name in ["elacsym", *PEERS])
     processes.run(["promtool", "check", "config", ROOT / "grafana/prometheus.yml"])
+
+
+def test_follower_of_the_postgres_profile_accepts_its_flags_and_variables(processes):
+    found = services(processes, {"COMPOSE_PROFILES": "postgres"})
+    assert set(found) - set(services(processes)) == {"postgres", "follower"}
+
+    def moved(word):
+        return re.sub(r"(postgres|elacsym|0\.0\.0\.0):\d{4}", lambda _: free_address(), word)
+
+    variables = IMAGE_SETTINGS | {name: moved(value) for name, value in found["follower"]["environment"].items()}
+    follower = processes.start([BINARY, *map(moved, found["follower"]["command"])], variables)
+    eventually(lambda: "items: no response from PostgreSQL at 127.0.0.1" in follower.log.read_text())
 
 
 def test_every_alert_has_a_passing_test_and_a_runbook(processes):

@@ -47,6 +47,7 @@ VALUES = {
         "query": PLACEMENT | {"autoscaling": {"enabled": True}, "cache": {"storageClass": "ssd"}},
         "indexer": {"autoscaling": {"enabled": True}, "env": {"ELACSYM_METRICS__CENSUS": False}},
         "haproxy": PLACEMENT | {"enabled": True, "maxUnavailable": "50%"},
+        "follower": {"enabled": True, "existingSecret": "database", "args": ["--table=public.items"]},
         "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
     },
 }
@@ -169,6 +170,14 @@ def test_every_pool_gets_the_files_and_keys_of_models(processes):
         assert [source["secretRef"]["name"] for source in container["envFrom"]] == ["storage", "providers"]
 
 
+def test_follower_writes_to_the_clients_service(processes):
+    resources = load(processes, "everything")
+    follower, service = by_component(resources, "Deployment")["follower"], by_component(resources, "Service")[None]
+    port = next(port["port"] for port in service["spec"]["ports"] if port["name"] == "http")
+    assert variables_of(follower) == {"ELACSYM_URL": f"http://{service['metadata']['name']}:{port}"}
+    assert container_of(follower)["args"] == ["follow", "--metrics-listen=0.0.0.0:9400", "--table=public.items"]
+
+
 def test_changed_keys_replace_the_pods(processes):
     old, new = (render(processes, MINIMAL | {"auth": {"keyDigests": [digest]}}) for digest in (DIGEST, "0" * 64))
     assert by_component(old, "Deployment")["query"] != by_component(new, "Deployment")["query"]
@@ -187,7 +196,7 @@ def test_api_server_accepts_every_object_and_pod_as_restricted(cluster, variant)
 
 def test_release_installs_and_upgrades_between_variants(cluster):
     cluster.add_restricted_namespace("release")
-    for values, count in zip(VALUES.values(), (2, 1, 3), strict=True):
+    for values, count in zip(VALUES.values(), (2, 1, 4), strict=True):
         helm(cluster.processes, "upgrade --install books -n release", values)
         assert len(cluster.kubectl("get", "deployments", "-n", "release", "-o", "name").split()) == count
 
@@ -196,6 +205,7 @@ def test_release_installs_and_upgrades_between_variants(cluster):
 def test_server_starts_with_the_variables_of_a_pod_and_passes_its_probes(processes, store, variant):
     deployments = by_component(load(processes, variant), "Deployment")
     deployments.pop("haproxy", None)
+    deployments.pop("follower", None)
     assert deployments
     for deployment in deployments.values():
         variables, ports, grpc = variables_of(deployment), ports_of(deployment), free_address()

@@ -112,6 +112,20 @@ haproxy:
   tolerations: []
   affinity: {}
 
+# Follows tables of PostgreSQL (docs/guides/postgres.md).
+follower:
+  enabled: false
+  # A Secret with the entries POSTGRES_URL and ELACSYM_API_KEY.
+  existingSecret: ""
+  # The flags of `elacsym follow`, such as [--table=public.items, --search=title].
+  args: []
+  resources:
+    requests: {cpu: 250m, memory: 512Mi}
+    limits: {memory: 512Mi}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+
 serviceMonitor:
   # Needs the Prometheus Operator.
   enabled: false

@@ -15,7 +15,7 @@ spec:
       {{- include "elacsym.labels" . | nindent 6 }}
     # Not the clients' Service, which would count the query pool twice.
     matchExpressions:
-      - {key: app.kubernetes.io/component, operator: In, values: [query, indexer]}
+      - {key: app.kubernetes.io/component, operator: In, values: [query, indexer, follower]}
   endpoints:
     - {port: http, path: /metrics, interval: {{ .Values.serviceMonitor.interval }}}
 {{- end }}

@@ -18,6 +18,7 @@ pub(super) const FILES: &[(&str, &str)] = embed![
     "data/preview.js",
     "data/synonyms.js",
     "data/upload.js",
+    "health/follower.js",
     "health/metrics.js",
     "health/page.js",
     "health/storage.js",

@@ -8,6 +8,7 @@ import { isVector } from "../lib/schema.js";
 import { poll } from "../lib/timers.js";
 import { button, card, checkbox, hint, success } from "../ui/controls.js";
 import { Outlet, problem } from "../ui/outlet.js";
+import { followerCard } from "./follower.js";
 import { parseScrape } from "./metrics.js";
 import { storagePicture } from "./storage.js";
 import { HISTORY, tiles } from "./tiles.js";
@@ -60,6 +61,12 @@ export function healthPage({ namespace, panel, signal }) {
     );
   }
 
+  /** @param {Namespace} namespace */
+  function follower(namespace) {
+    const metadata = get(v1(namespace.name, "metadata"));
+    return live(async (timeout) => followerCard(await send(metadata, timeout)));
+  }
+
   const pause = checkbox(t("health.live"), isLive, (isOn) => {
     isLive = isOn;
   });
@@ -71,7 +78,7 @@ export function healthPage({ namespace, panel, signal }) {
   return h(
     "div",
     { class: "columns" },
-    h("div", { class: "stack" }, server, namespace && storage(namespace)),
+    h("div", { class: "stack" }, server, namespace && [storage(namespace), follower(namespace)]),
     panel.element,
   );
 }

@@ -370,6 +370,13 @@ export const messages = {
   "audit.target": "Target",
   "audit.time": "Time",
 
+  "follower.commit": "Last commit: {time}. WAL that the slot kept then: {size}.",
+  "follower.copying": "Copying. Rows so far: {count}.",
+  "follower.following": "Following. The last commit was {ms} ms behind the database.",
+  "follower.outdated": "Out of date. A new copy is being made beside this one.",
+  "follower.setAside": "Rows set aside: {count}. The last one: {row}",
+  "follower.stopped": "No longer followed.",
+  "follower.title": "PostgreSQL table {table}",
   health: "Health",
   "health.cache": "Memory cache hits",
   "health.commit": "Commit latency, p99",
