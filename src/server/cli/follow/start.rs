@@ -47,7 +47,9 @@ impl<'a> Source<'a> {
             return Ok(Some("a restore or an undo has removed the position"));
         };
         Ok(match cursor.state {
-            State::Preparing | State::Outdated | State::Stopped => Some("the last copy has ended"),
+            State::Preparing | State::Outdated | State::Stopped => {
+                Some("the last one cannot be continued")
+            }
             State::Copying if !self.database.has_free_slot().await? => {
                 Some("no slot is free to resume the copy")
             }
