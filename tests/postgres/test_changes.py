@@ -163,3 +163,21 @@ def test_one_process_follows_tables_with_any_key(rig):
     rig.sql("truncate events_all")
     assert rig.documents("events") == {}
     rig.run(*flags, "--verify")
+
+
+def test_commits_shrink_to_the_limits_of_the_server(rig):
+    rig.restart_server("--set=server.max_body_size=256KiB")
+    rig.sql("create table items (id int primary key, body text)")
+    rig.sql("insert into items select id, repeat('x', 4000) from generate_series(1, 5000) id")
+    rig.follow()
+    rig.sql("update items set body = 'y' || body")
+    assert rig.documents() == table(rig, ["body"])
+    rig.sql("update items set body = repeat('x', 300000) where id = 1; delete from items where id > 2")
+    assert list(rig.documents()) == [2]
+    rig.sql("insert into items select id, 'z' from generate_series(3, 20) id")
+    seq = rig.server.post("/v2/namespaces/items", {"deletes": [99]})["seq"]
+    assert len(rig.documents()) == 19
+    newest = rig.server.post("/v2/namespaces/items", {"deletes": [99]})["seq"]
+    for past in range(seq, newest):
+        query = {"rank_by": ["id", "asc"], "limit": 99, "as_of": {"seq": past}}
+        assert len(rig.server.post("/v2/namespaces/items/query", query)["rows"]) in (1, 19)

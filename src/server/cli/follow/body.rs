@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::changes::{Batch, Field, Key, Version};
 use super::mapping::ColumnMap;
 use super::values::quote;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Code, Error, ErrorKind};
 
 /// The rows to upsert, or with `is_partial` those to patch, in the order of the write.
 pub(super) fn versions(batch: &Batch, is_partial: bool) -> impl Iterator<Item = (&Key, &Version)> {
@@ -100,6 +100,10 @@ pub(super) fn encode(mapping: &ColumnMap, batch: &Batch) -> String {
 
 /// The row to which the refusal of a write is due, if it names one.
 pub(super) fn refused_row(batch: &Batch, error: &Error) -> Option<Key> {
+    if error.code() == Code::TooLarge && batch.size.rows == 1 {
+        let (key, _) = batch.rows.iter().find(|(_, version)| version.is_some())?;
+        return Some(key.clone());
+    }
     let row = error
         .row()
         .filter(|_| error.kind() == ErrorKind::InvalidRequest)?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::values::Conversion;
+use crate::types::position::Lsn;
 
 /// The memory of a change and of each of its fields, beside their texts.
 const CHANGE_BYTES: usize = 128;
@@ -139,6 +140,8 @@ pub(super) struct Batch {
     /// The rows that cannot be stored, each with the reason.
     pub(super) set_aside: Vec<String>,
     pub(super) size: Size,
+    /// The transactions that it holds, whole or in part.
+    pub(super) transactions: Vec<Lsn>,
 }
 
 impl Batch {

@@ -143,7 +143,7 @@ impl Session<'_> {
                 || is_over_quota
                 || follower.clock.monotonic_ms() - began_ms > SLOW_WRITE_MS
             {
-                follower.limit.halve(batch.size);
+                follower.limit.halve(&batch);
             }
             return Err(error);
         }

@@ -26,6 +26,7 @@ const SILENCE_MS_MAX: u64 = 90_000;
 /// The transaction that is being read.
 #[derive(Default)]
 struct Transaction {
+    lsn: Lsn,
     changes: Vec<Change>,
     size: Size,
     /// The changes that were read, with those that are committed already.
@@ -121,10 +122,8 @@ impl Streamer<'_, '_> {
         match self.decoder.decode(&self.session.source.mapping, message)? {
             Event::Change(change) => return self.add(change).await,
             Event::Progress => {
-                let changes = std::mem::take(&mut self.transaction).changes;
-                changes
-                    .into_iter()
-                    .for_each(|change| self.batch.add(change));
+                self.batch_changes();
+                self.transaction = Transaction::default();
             }
             Event::Ping => self.confirm(false).await?,
             Event::OtherColumns => {
@@ -135,9 +134,22 @@ impl Streamer<'_, '_> {
         Ok(())
     }
 
+    /// Moves the changes that were read into the batch.
+    fn batch_changes(&mut self) {
+        if !self.transaction.changes.is_empty() {
+            self.batch.transactions.push(self.transaction.lsn);
+        }
+        self.transaction
+            .changes
+            .drain(..)
+            .for_each(|change| self.batch.add(change));
+        self.transaction.size = Size::default();
+    }
+
     /// Makes room for a change: first by a commit of the whole transactions, and then of a part of this one.
     async fn add(&mut self, change: Change) -> Result<()> {
         let transaction = self.decoder.transaction.unwrap_or_default();
+        self.transaction.lsn = transaction;
         let part = self
             .session
             .cursor
@@ -146,22 +158,19 @@ impl Streamer<'_, '_> {
         // Applied again, a change of a key would not find the large values of the old one.
         if part.is_none_or(|part| self.transaction.n_read >= part.changes) {
             let size = Size::of(&change);
-            let fits = |this: &Self| {
-                this.batch
-                    .size
-                    .plus(this.transaction.size)
-                    .plus(size)
-                    .fits(this.session.limit())
-            };
-            if !fits(self) && !self.batch.is_empty() {
+            let with_change = self.transaction.size.plus(size);
+            if !self.batch.is_empty()
+                && !self.batch.size.plus(with_change).fits(self.session.limit())
+            {
                 self.commit().await?;
             }
-            if !fits(self) && !self.transaction.changes.is_empty() {
-                self.transaction
-                    .changes
-                    .drain(..)
-                    .for_each(|change| self.batch.add(change));
-                self.transaction.size = Size::default();
+            let source = &self.session.source;
+            let limit = source
+                .follower
+                .limit
+                .of_transaction(transaction, source.mapping.has_embeddings());
+            if !with_change.fits(limit) && !self.transaction.changes.is_empty() {
+                self.batch_changes();
                 self.session.cursor.part = Some(Part {
                     transaction,
                     changes: self.transaction.n_read,
