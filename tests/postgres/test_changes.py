@@ -2,6 +2,7 @@
 
 import json
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -118,8 +119,13 @@ def test_table_is_copied_again_after_a_lost_slot_an_undo_and_a_restore(rig):
         rig.server.post("/v1/namespaces/items/snapshots", {"name": "before"})
         rig.sql("update items set amount = amount + 1")
         expected = rig.documents()
-        rig.server.post(f"/v1/namespaces/items/{path}", body)
         rig.postgres.restart()
+        assert rig.documents() == expected
+        time.sleep(1.5)
+        rig.server.post(f"/v1/namespaces/items/{path}", body)
+        # The database stays idle, so no commit is due that would be refused.
+        old_name = rig.copy_name()
+        eventually(lambda old_name=old_name: rig.copy_name() != old_name, 10)
         assert rig.documents() == expected == table(rig, ["amount"])
     # The first copy has no snapshot.
     names = ["items-pg2", "items-pg3", "items-pg4"]

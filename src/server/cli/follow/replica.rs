@@ -54,6 +54,12 @@ impl<'a> Replica<'a> {
         }))
     }
 
+    /// Whether the position is still the one that was last read or written.
+    pub(super) async fn is_current(&self) -> Result<bool> {
+        let stored = Self::open(self.client, &self.name).await?;
+        Ok(stored.is_some_and(|stored| stored.position == self.position))
+    }
+
     /// `None` after a restore or an undo.
     pub(super) fn cursor(&self) -> Option<Cursor> {
         Cursor::parse(&self.position)

@@ -20,6 +20,8 @@ const TICK_MS: u64 = 500;
 const AFTER_ROWS_MS: u64 = 100;
 /// The time for which a replaced copy stays, for the requests that began before the switch, milliseconds.
 const OLD_COPY_MS: u64 = 15_000;
+/// The time without a commit after which the position is read, milliseconds.
+const IDLE_CHECK_MS: u64 = 5_000;
 /// The silence after which the database counts as gone, milliseconds. It is asked at every tick.
 const SILENCE_MS_MAX: u64 = 90_000;
 
@@ -41,6 +43,8 @@ struct Streamer<'s, 'a> {
     batch: Batch,
     transaction: Transaction,
     committed_ms: u64,
+    /// The last time that the position was read.
+    checked_ms: u64,
     had_rows: bool,
     /// The position of the stream and the end of the log, at the last tick.
     last_look: Option<(Lsn, Lsn)>,
@@ -63,6 +67,7 @@ impl Session<'_> {
             batch: Batch::default(),
             transaction: Transaction::default(),
             committed_ms: 0,
+            checked_ms: began_ms,
             had_rows: true,
             last_look: None,
             session: self,
@@ -238,6 +243,21 @@ impl Streamer<'_, '_> {
         if reached == self.session.cursor.lsn {
             self.note_time();
         }
-        self.confirm(true).await
+        self.confirm(true).await?;
+        self.check_position().await
+    }
+
+    /// While the database is idle, no refused commit tells of a restore, an undo or a deletion.
+    async fn check_position(&mut self) -> Result<()> {
+        let now_ms = self.session.source.follower.clock.monotonic_ms();
+        if now_ms >= self.committed_ms.max(self.checked_ms) + IDLE_CHECK_MS {
+            self.checked_ms = now_ms;
+            if !self.session.replica.is_current().await? {
+                return Err(Error::unavailable(
+                    "the position of the namespace has changed",
+                ));
+            }
+        }
+        Ok(())
     }
 }
