@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import threading
 
+from processes import eventually
 from rig import OWNER, kill
 
 TABLE = "create table items (id int primary key, amount int); insert into items select generate_series(1, 900), 0"
@@ -108,6 +109,18 @@ def test_verify_names_exactly_the_damage_beside_writes_and_repair_mends_it(rig):
     is_done.set()
     writer.join()
     assert rig.documents() == {id % 2**64: {"amount": amount} for id, amount in rig.sql("select * from items")}
+
+
+def test_follower_and_verify_keep_within_the_quotas_of_batches_and_results(rig):
+    rig.restart_server("--set=quota.default_tier=free")
+    rig.sql(TABLE)
+    rig.follow()
+    rig.sql("update items set amount = 1, id = id + 1000 where id <= 250")
+    changed = dict(filters=["amount", "Eq", 1], aggregate_by={"n": ["Count"]})
+    eventually(lambda: rig.query(**changed)["aggregations"]["n"] == 250)
+    rig.run("--verify")
+    rig.server.post("/v2/namespaces/items", {"upsert_rows": [{"id": 999}], "deletes": [500]})
+    assert "found 2 differences" in rig.run("--verify", status=1)
 
 
 def test_stop_ends_all_followers_and_leaves_only_the_documents(rig):

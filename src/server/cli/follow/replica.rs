@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::cursor::{Cursor, State};
 use crate::cli::client::{Call, Client, NamespaceCall};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::runtime::clock::within_ms;
 use crate::runtime::{OsEntropy, SystemClock};
 use crate::types::position::{POSTGRES, Position};
@@ -108,10 +108,43 @@ impl<'a> Replica<'a> {
         self.commit("", &Cursor { state, ..cursor }).await
     }
 
-    /// The documents that a filter matches, in the order of their ids.
+    /// The documents that a filter matches, in the order of their ids. Reads several pages if a quota allows only smaller ones.
     pub(super) async fn query(
         &self,
         filter: Value,
+        limit: usize,
+        attributes: &[&str],
+    ) -> Result<Vec<Value>> {
+        let page_rows = match self.query_page(&filter, limit, attributes).await {
+            Err(error) => match error.facts() {
+                [Fact::Limit(max)] if (1..limit as u64).contains(max) => *max as usize,
+                _ => return Err(error),
+            },
+            rows => return rows,
+        };
+        let mut rows: Vec<Value> = Vec::new();
+        while rows.len() < limit {
+            let after = rows.last().map(|row| json!(["id", "Gt", row["id"]]));
+            let filters = after
+                .iter()
+                .chain([&filter])
+                .filter(|filter| !filter.is_null());
+            let n_rows = page_rows.min(limit - rows.len());
+            let page = self
+                .query_page(&json!(["And", Vec::from_iter(filters)]), n_rows, attributes)
+                .await?;
+            let is_last = page.len() < n_rows;
+            rows.extend(page);
+            if is_last {
+                break;
+            }
+        }
+        Ok(rows)
+    }
+
+    async fn query_page(
+        &self,
+        filter: &Value,
         limit: usize,
         attributes: &[&str],
     ) -> Result<Vec<Value>> {
