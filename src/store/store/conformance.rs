@@ -408,8 +408,10 @@ fn listed_names() -> Vec<String> {
 }
 
 /// Creates the names out of order and returns them sorted.
-async fn create_listed(scratch: &Scratch<'_>) -> Result<Vec<String>, Violation> {
-    let names = listed_names();
+async fn create_listed(
+    scratch: &Scratch<'_>,
+    names: Vec<String>,
+) -> Result<Vec<String>, Violation> {
     let (late, early): (Vec<_>, Vec<_>) = names.iter().enumerate().partition(|(n, _)| n % 3 == 0);
     for (_, name) in early.into_iter().rev().chain(late) {
         let bytes = Bytes::from(name.clone());
@@ -419,7 +421,7 @@ async fn create_listed(scratch: &Scratch<'_>) -> Result<Vec<String>, Violation> 
 }
 
 async fn list_complete(scratch: Scratch<'_>) -> Result<(), Violation> {
-    let names = create_listed(&scratch).await?;
+    let names = create_listed(&scratch, listed_names()).await?;
     let listing = scratch.names("", None, None).await?;
     let expected = "every key just created, sorted by bytes";
     scratch.expect(listing == names, expected, listing)?;
@@ -443,9 +445,26 @@ async fn list_complete(scratch: Scratch<'_>) -> Result<(), Violation> {
 }
 
 async fn list_start_after(scratch: Scratch<'_>) -> Result<(), Violation> {
-    let names = create_listed(&scratch).await?;
-    // An existing key, a missing one, one inside a folder, and one past all.
-    for after in ["a.b", "a/a", "a/deep/er/k", "b/", "zzz"] {
+    let mut names = listed_names();
+    if scratch.bucket.kind() == StoreKind::Http {
+        // As the keys of Elacsym have it: a folder that is named by a user ends in `!`. Walking the folders is then in byte order.
+        for name in &mut names {
+            *name = name.replace("a/", "a-!/");
+        }
+        names.sort_unstable();
+    }
+    let names = create_listed(&scratch, names).await?;
+    // Existing keys, missing ones, some inside a folder, and one past all.
+    for after in [
+        "a.b",
+        "a!/~~",
+        "a-!/a",
+        "a-!/deep/er/k",
+        "a/a",
+        "a/deep/er/k",
+        "b/",
+        "zzz",
+    ] {
         for limit in [None, Some(1), Some(3), Some(LISTING_OBJECTS)] {
             let expected: Vec<_> = names
                 .iter()
