@@ -50,8 +50,9 @@ pub use self::{
     engine::describe::{Description, LevelStats, SegmentStats, Stats},
     engine::{
         Backup, BackupList, BackupReport, Commits, Compaction, CompactionReport, CopyReport,
-        EmbeddingStatus, Estimate, Fields, Location, MergeReport, OnConflict, RecentMerges,
-        Snapshot, StoreCost, Undo, UndoReport, Version, Versions, WarmProgress,
+        EmbeddingStatus, ErasedNamespace, ErasureReport, ErasureWork, Estimate, Fields, Holder,
+        HolderKind, Location, MergeReport, OnConflict, RecentMerges, Snapshot, StoreCost, Undo,
+        UndoReport, Version, Versions, WarmProgress,
     },
     error::{Code, Error, ErrorKind, Fact, Result},
     query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison},
@@ -59,6 +60,7 @@ pub use self::{
     query::request::{AsOf, Consistency, OrderKey, Point, SearchField},
     query::search::{Interpretation, synonyms::SynonymRule},
     types::embedding::{Backfill, Embedding, EmbeddingUpdate, EmbeddingUsage},
+    types::encryption::EncryptionKey,
     types::multi_vector::MultiVector,
     types::operation::OperationFailure,
     types::settings::{

@@ -392,15 +392,6 @@ async fn invalid_branch_or_copy_request_is_refused_with_the_cause_and_changes_no
                 .await;
         }
     }
-    let encrypted = json!({"source_namespace": "t", "dest_encryption": {"mode": "customer-managed", "key_name": "k"}});
-    rig.refused(
-        "POST",
-        "/v2/namespaces/b/async",
-        encrypted,
-        400,
-        "dest_encryption",
-    )
-    .await;
     assert_eq!(rig.keys("").await, keys);
     assert_eq!(
         rig.metric(r#"elacsym_history_operations_total{operation="branch",result="refused"}"#),

@@ -30,6 +30,7 @@ mod computed;
 mod console;
 mod creation;
 mod documents;
+mod encryption;
 mod engine;
 mod estimate;
 mod expiry;

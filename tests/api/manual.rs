@@ -8,7 +8,7 @@ use tower::ServiceExt;
 use super::request;
 use super::rig::{Rig, includes};
 
-const PAGES: [&str; 14] = [
+const PAGES: [&str; 15] = [
     "documents",
     "json",
     "search",
@@ -21,6 +21,7 @@ const PAGES: [&str; 14] = [
     "snapshots",
     "backups",
     "history",
+    "erasure",
     "keys",
     "tenants",
 ];

@@ -90,6 +90,7 @@ pub(crate) fn checkpoint() -> AccessCheckpoint {
         keys: [Role::Admin, Role::Read, Role::Write].map(key).into(),
         tenants: statuses.map(tenant).into(),
         aliases: Vec::new(),
+        erasure_seq: None,
     }
 }
 
@@ -109,6 +110,7 @@ pub(crate) fn checkpoint_with_tokens() -> AccessCheckpoint {
         keys: Vec::new(),
         tenants: vec![tenant_with_tokens(), tenant(TenantStatus::ReadOnly)],
         aliases: Vec::new(),
+        erasure_seq: None,
     }
 }
 
@@ -129,6 +131,14 @@ pub(crate) fn alias_entries() -> [AccessEntry; 2] {
 pub(crate) fn checkpoint_with_aliases() -> AccessCheckpoint {
     AccessCheckpoint {
         aliases: vec![alias()],
+        ..checkpoint()
+    }
+}
+
+pub(crate) fn checkpoint_with_erasure() -> AccessCheckpoint {
+    AccessCheckpoint {
+        keys: vec![key(Role::Erase)],
+        erasure_seq: Some(5),
         ..checkpoint()
     }
 }

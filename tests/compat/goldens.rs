@@ -13,6 +13,7 @@ use elacsym::lsm::State;
 use elacsym::types::AttributeSchema;
 use elacsym::types::SlotHash;
 use elacsym::types::embedding::{Backfill, Embedding};
+use elacsym::types::encryption::EncryptionKey;
 use elacsym::types::multi_vector::MultiVector;
 
 use super::{access, load, segment, values, vector_index};
@@ -60,6 +61,16 @@ pub(crate) const GOLDENS: &[Golden] = &[
         "genesis",
         || record::encode(&values::genesis()),
         |bytes| Ok(decode::<Genesis>("genesis", bytes)? == values::genesis()),
+    ),
+    enveloped(
+        "genesis-encrypted",
+        || record::encode(&encrypted_genesis()),
+        |bytes| Ok(decode::<Genesis>("genesis", bytes)? == encrypted_genesis()),
+    ),
+    enveloped(
+        "checkpoint-erasure",
+        || record::encode(&access::checkpoint_with_erasure()),
+        |bytes| Ok(access::checkpoint_with_erasure() == decode("checkpoint-erasure", bytes)?),
     ),
     enveloped(
         "hint",
@@ -362,6 +373,14 @@ pub(crate) const GOLDENS: &[Golden] = &[
         |bytes| decode_slot(bytes, &load::slot()),
     ),
 ];
+
+fn encrypted_genesis() -> Genesis {
+    let key = EncryptionKey {
+        name: "arn:aws:kms:eu-central-1:111122223333:key/golden".to_owned(),
+        context: [("team".to_owned(), "é".to_owned())].into(),
+    };
+    Genesis::new("golden".to_owned(), Some(values::store().store), Some(key))
+}
 
 fn state_with_optional_vector() -> State {
     let mut state = values::state();

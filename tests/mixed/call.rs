@@ -130,6 +130,7 @@ pub(super) enum Action {
         since: Mark,
         until: Mark,
     },
+    Erase(Vec<u64>),
     Snapshot(String),
     RestoreSnapshot {
         label: String,
@@ -218,6 +219,7 @@ impl Action {
             Self::Copy { .. } => "copy",
             Self::Merge { .. } => "merge",
             Self::Undo { .. } => "undo",
+            Self::Erase(_) => "erasure",
             Self::Snapshot(_) => "snapshot",
             Self::RestoreSnapshot { .. } => "snapshot restored",
             Self::Backup(_) => "backup",
@@ -250,6 +252,11 @@ impl Action {
 }
 
 impl Call {
+    /// Whether a restore or a merge may bring back erased documents.
+    pub(super) fn includes_erased(&self) -> bool {
+        self.number.is_multiple_of(2)
+    }
+
     /// The HTTP request; `None` for the calls that only the engine has. Upserts get a vector if `has_vectors`.
     pub(super) fn request(&self, has_vectors: bool) -> Option<Request> {
         let name = &self.namespace;
@@ -287,21 +294,25 @@ impl Call {
             Action::Copy { target } => write(target, json!({"copy_from_namespace": name})),
             Action::Merge { from, on_conflict } => {
                 let rule = format!("{on_conflict:?}").to_lowercase();
-                post("merge", json!({"from": from, "on_conflict": rule}))
+                post(
+                    "merge",
+                    json!({"from": from, "on_conflict": rule, "include_erased": self.includes_erased()}),
+                )
             }
             Action::Undo { key, since, until } => post(
                 "undo",
                 json!({"key": key, "since": {"seq": since.seq}, "until": {"seq": until.seq}}),
             ),
+            Action::Erase(ids) => post("erase", json!({"ids": ids})),
             Action::Snapshot(label) => post("snapshots", json!({"name": label})),
             Action::RestoreSnapshot { label, target } => post(
                 &format!("snapshots/{label}/restore"),
-                json!({"target": target}),
+                json!({"target": target, "include_erased": self.includes_erased()}),
             ),
             Action::Backup(label) => post("backups", json!({"name": label})),
             Action::RestoreBackup { label, target } => post(
                 &format!("backups/{label}/restore"),
-                json!({"target": target}),
+                json!({"target": target, "include_erased": self.includes_erased()}),
             ),
             Action::Delete { purge } => Request::new(
                 "DELETE",

@@ -121,11 +121,16 @@ impl Simulation {
                 filter = Value::Null;
                 continue;
             }
-            let may_be_gone = consumer.identity != namespace.identity || !self.keeps_history();
+            let may_be_gone = consumer.identity != namespace.identity
+                || !self.keeps_history()
+                || namespace.erasures.has_begun;
             if response.status == 410 && may_be_gone && consumer.since["seq"] != 0 {
                 (consumer.since, cursor) = (json!({"seq": 0}), Value::Null);
                 consumer.copy.clear();
-                if consumer.identity == namespace.identity && self.options.flush.history_ms > 0 {
+                if consumer.identity == namespace.identity
+                    && self.options.flush.max_log_bytes > 0
+                    && self.options.flush.history_ms > 0
+                {
                     self.world.count("history ended by the log's size");
                 }
                 continue;

@@ -1,5 +1,5 @@
 //! All features at once: writes, batches, expiry, soft deletes, purges, schema changes, bulk and distributed loads, branches, merges,
-//! snapshots, backups, undo, feeds, keys, backfills and changes of model, drawn at random and sent through the HTTP router of two
+//! snapshots, backups, undo, erasure, feeds, keys, backfills and changes of model, drawn at random and sent through the HTTP router of two
 //! servers, beside compaction, a limit on the log's size, store faults, stalls and kills.
 //!
 //! A run is a series of rounds. In each, a few clients call at once. Some order of their calls must explain every response and
@@ -67,7 +67,9 @@ const ROUND_MS: u64 = 1_200_000;
 const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 55] = [
+const EVENTS: [&str; 57] = [
+    "erasure",
+    "erased documents refused",
     "JSON filtered",
     "sparse vectors searched",
     "embedding added",

@@ -177,7 +177,17 @@ impl Simulation {
         self.rank_together(server, namespaces.collect()).await?;
         if scope.has_access {
             let audit = Request::get("/v1/admin/audit?page_size=100".to_owned());
-            found.audit = texts(&server.expect(audit).await?["entries"], "target");
+            let mut entries = server.expect(audit).await?["entries"].take();
+            let is_erasure = |entry: &Value| {
+                entry["action"]
+                    .as_str()
+                    .is_some_and(|action| action.contains("eras"))
+            };
+            entries
+                .as_array_mut()
+                .ok_or("no entries")?
+                .retain(|entry| !is_erasure(entry));
+            found.audit = texts(&entries, "target");
             found.audit.retain(|target| target != super::feeds::VIEWER);
             found.audit.sort();
         }

@@ -255,12 +255,17 @@ impl Simulation {
         let namespace = self.possible[0].namespaces.get(&call.namespace);
         let is_embedded = namespace.is_some_and(|own| !own.contents.embeddings.is_empty());
         match response {
+            Some(response) if response.body["type"] == "erased_documents" => {
+                self.world.count("erased documents refused")
+            }
             None if is_merge => self.world.count("merge in doubt"),
             Some(Response { status: 409, .. }) if is_merge => self.world.count("merge conflict"),
             Some(Response { status: 409, .. }) if matches!(call.action, Action::CommitLoad(_)) => {
                 self.world.count("load ended");
             }
-            Some(Response { status: 410, .. }) if self.options.flush.history_ms > 0 => {
+            Some(Response { status: 410, .. })
+                if self.options.flush.history_ms > 0 && self.options.flush.max_log_bytes > 0 =>
+            {
                 self.world.count("history ended by the log's size");
             }
             Some(Response { status: 200, body }) if !is_engine_load => {

@@ -11,6 +11,7 @@
 mod branches;
 mod client;
 mod disk;
+mod erasure;
 mod filters;
 mod fleet;
 mod history;
@@ -43,6 +44,10 @@ const NAME_SEEDS: SeedCounts = SeedCounts {
 const BRANCH_SEEDS: SeedCounts = SeedCounts {
     default: 40,
     full: 100,
+};
+const ERASURE_SEEDS: SeedCounts = SeedCounts {
+    default: 60,
+    full: 2_000,
 };
 const VECTOR_SEEDS: SeedCounts = SeedCounts {
     default: 16,
@@ -189,6 +194,30 @@ fn position_always_tells_the_documents_and_fences_a_second_consumer() {
         BRANCH_SEEDS,
         &positions::EVENTS,
         positions::simulate,
+    );
+}
+
+#[test]
+fn erased_values_leave_every_object_that_the_receipt_does_not_name() {
+    let events = &erasure::REQUEST_EVENTS;
+    run_seeds(
+        "sim",
+        "erased_values",
+        ERASURE_SEEDS,
+        events,
+        erasure::simulate_requests,
+    );
+}
+
+#[test]
+fn deleted_and_replaced_values_leave_every_object_by_the_deadline() {
+    let events = &erasure::DEADLINE_EVENTS;
+    run_seeds(
+        "sim",
+        "by_the_deadline",
+        BRANCH_SEEDS,
+        events,
+        erasure::simulate_deadline,
     );
 }
 

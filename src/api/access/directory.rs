@@ -29,6 +29,8 @@ pub struct Directory {
     pending_deletion: BTreeSet<String>,
     /// The number of tenants with a quota that servers divide.
     n_shared_quotas: usize,
+    /// The number of the last entry that ended an erasure.
+    erasure_seq: Option<u64>,
 }
 
 /// The outcome of looking up a secret.
@@ -50,6 +52,7 @@ impl From<AccessCheckpoint> for Directory {
             .for_each(|change| directory.apply(change));
         Self {
             seq: checkpoint.seq,
+            erasure_seq: checkpoint.erasure_seq,
             ..directory
         }
     }
@@ -59,6 +62,11 @@ impl Directory {
     /// The number of entries that it includes.
     pub fn seq(&self) -> u64 {
         self.seq
+    }
+
+    /// The number of the last entry that ended an erasure; 0 if there is none.
+    pub fn erasure_seq(&self) -> u64 {
+        self.erasure_seq.unwrap_or(0)
     }
 
     /// The number of keys, tenants and aliases.
@@ -95,6 +103,9 @@ impl Directory {
                     .extend(target.map(|target| (alias.name, target)));
             }
             AccessChange::RemoveAlias(name) => drop(self.aliases.remove(&name)),
+            AccessChange::Erasure(erasure) => {
+                self.erasure_seq = erasure.rows.map(|_| self.seq).or(self.erasure_seq);
+            }
         }
     }
 
@@ -117,6 +128,7 @@ impl Directory {
     pub(super) fn checkpoint(&self) -> AccessCheckpoint {
         AccessCheckpoint {
             seq: self.seq,
+            erasure_seq: self.erasure_seq,
             keys: self.keys(None).cloned().collect(),
             tenants: self.tenants(None).cloned().collect(),
             aliases: (self.aliases(None))

@@ -15,7 +15,7 @@ use crate::format::access::{
     self, AccessChange, AccessCheckpoint, AccessEntry, CHECKPOINTS, ENTRIES,
 };
 use crate::format::record;
-use crate::store::{Bucket, Ownership, create_once};
+use crate::store::{Bucket, ListEntry, Ownership, create_once};
 use crate::types::lock::{Mutex, RwLock};
 use crate::types::{Clock, Entropy, NamespaceName, Timestamp};
 
@@ -173,16 +173,24 @@ impl AccessLog {
 
     /// Reads the newest checkpoint and lists the entries after it. A gap must not pass for the end: it could revive revoked keys.
     async fn load(&self) -> Result<()> {
-        let mut directory = self
-            .newest_checkpoint()
-            .await?
-            .map(Directory::from)
-            .unwrap_or_default();
+        let checkpoints = self.bucket.list(CHECKPOINTS, None, None).await?;
+        let list_entries_after = |seq| async move {
+            let start_key = access::key(ENTRIES, seq);
+            Ok::<_, Error>(self.bucket.list(ENTRIES, Some(&start_key), None).await?)
+        };
+        let newest_key = checkpoints.last().map(|object| object.key.as_str());
+        let newest_seq = newest_key.and_then(|key| access::parse_key(CHECKPOINTS, key));
+        let newest_seq = newest_seq.unwrap_or(0);
+        // The newest checkpoint is nearly always readable, so the listing need not wait for it.
+        let (checkpoint, mut objects) = futures::try_join!(
+            self.newest_checkpoint(&checkpoints),
+            list_entries_after(newest_seq)
+        )?;
+        let mut directory = checkpoint.map(Directory::from).unwrap_or_default();
         let base_seq = directory.seq();
-        let objects = self
-            .bucket
-            .list(ENTRIES, Some(&access::key(ENTRIES, base_seq)), None)
-            .await?;
+        if base_seq != newest_seq {
+            objects = list_entries_after(base_seq).await?;
+        }
         let seqs = objects
             .iter()
             .filter_map(|object| access::parse_key(ENTRIES, &object.key));
@@ -201,14 +209,8 @@ impl AccessLog {
         Ok(())
     }
 
-    async fn newest_checkpoint(&self) -> Result<Option<AccessCheckpoint>> {
-        for object in self
-            .bucket
-            .list(CHECKPOINTS, None, None)
-            .await?
-            .iter()
-            .rev()
-        {
+    async fn newest_checkpoint(&self, listing: &[ListEntry]) -> Result<Option<AccessCheckpoint>> {
+        for object in listing.iter().rev() {
             let Some(bytes) = self.bucket.get(&object.key).await?.into_bytes() else {
                 continue;
             };
@@ -264,7 +266,8 @@ fn check_capacity(directory: &Directory, change: &AccessChange) -> Result<()> {
         }
         AccessChange::RemoveKey(_)
         | AccessChange::RemoveTenant(_)
-        | AccessChange::RemoveAlias(_) => false,
+        | AccessChange::RemoveAlias(_)
+        | AccessChange::Erasure(_) => false,
     };
     if adds_record && directory.n_records() >= RECORDS_MAX {
         Err(Error::invalid(format!(

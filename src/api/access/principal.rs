@@ -83,7 +83,7 @@ pub fn parse_role(text: &str) -> Result<Role> {
     role.ok_or_else(|| {
         let excerpt: String = text.chars().take(200).collect();
         Error::invalid(format!(
-            "expected the role `read`, `write` or `admin`, found `{excerpt}`"
+            "expected the role `read`, `write`, `admin` or `erase`, found `{excerpt}`"
         ))
     })
 }
@@ -138,7 +138,7 @@ impl Principal {
         Self {
             name,
             grants: vec![Grant {
-                role: Role::Admin,
+                role: Role::Erase,
                 pattern,
             }],
             policy: None,

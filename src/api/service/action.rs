@@ -18,6 +18,8 @@ pub enum Action {
     Maintain,
     /// Administers the namespace and changes it.
     Manage,
+    /// Erases documents, and with them the history.
+    Erase,
 }
 
 impl Action {
@@ -27,11 +29,12 @@ impl Action {
             Self::Read | Self::Inspect => Role::Read,
             Self::Write => Role::Write,
             Self::Maintain | Self::Manage => Role::Admin,
+            Self::Erase => Role::Erase,
         }
     }
 
     pub(super) fn is_change(self) -> bool {
-        matches!(self, Self::Write | Self::Manage)
+        matches!(self, Self::Write | Self::Manage | Self::Erase)
     }
 
     /// Checks the action in a namespace, or else in any. The error does not depend on whether the namespace exists.

@@ -57,6 +57,9 @@ impl Service {
     /// Identifies the sender of an API key or a token. Errors: `Unauthenticated`, `Unavailable`.
     pub fn authenticate<'a>(&'a self, bearer: Option<&'a str>) -> Call<'a, Caller> {
         async move {
+            if self.tenancy().scales_to_zero() {
+                Box::pin(self.tenancy().resume()).await;
+            }
             Ok(Caller(Arc::new(CallerState {
                 principal: self.tenancy().auth.authenticate(bearer).await?,
                 service: self.clone(),

@@ -40,7 +40,12 @@ impl Tenant {
             self.begin(|engine, name| async move {
                 let report = engine
                     .history()
-                    .copy(&name, &copy.source, &copy.location)
+                    .copy_with(
+                        &name,
+                        &copy.source,
+                        &copy.location,
+                        copy.encryption.as_ref(),
+                    )
                     .await?;
                 if copy.num_shards.is_some() {
                     engine
@@ -101,6 +106,7 @@ impl Tenant {
                 .authorize(Action::Manage, target.unwrap_or(self.name()))?;
             self.engine()
                 .history()
+                .including_erased(self.includes_erased)
                 .restore_snapshot(self.name(), snapshot, target)
                 .await
         })
@@ -184,11 +190,12 @@ impl Tenant {
             self.caller()
                 .authorize(Action::Manage, target.as_ref().unwrap_or(self.name()))?;
             self.check_backup(&backup).await?;
-            self.begin(|engine, name| async move {
-                let report =
-                    engine
-                        .backups()
-                        .restore(&name, &backup, url.as_deref(), target.as_ref());
+            let backups = self
+                .engine()
+                .backups()
+                .including_erased(self.includes_erased);
+            self.begin(|_, name| async move {
+                let report = backups.restore(&name, &backup, url.as_deref(), target.as_ref());
                 report.await.map(Report::Restore)
             })
         })
@@ -199,13 +206,13 @@ impl Tenant {
         self.perform(Action::Write, async move {
             merge.from = self.caller().find_source(&merge.from).await?;
             merge.author = self.author();
-            self.begin(|engine, name| async move {
-                engine
-                    .history()
-                    .merge(&name, &merge)
-                    .await
-                    .map(Report::Merge)
-            })
+            let history = self
+                .engine()
+                .history()
+                .including_erased(self.includes_erased);
+            self.begin(
+                |_, name| async move { history.merge(&name, &merge).await.map(Report::Merge) },
+            )
         })
     }
 
@@ -239,7 +246,10 @@ impl Tenant {
     }
 
     /// Starts work that may outlast the request.
-    fn begin<F>(&self, work: impl FnOnce(Engine, NamespaceName) -> F) -> Result<Arc<Operation>>
+    pub(super) fn begin<F>(
+        &self,
+        work: impl FnOnce(Engine, NamespaceName) -> F,
+    ) -> Result<Arc<Operation>>
     where
         F: Future<Output = Result<Report>> + Send + 'static,
     {
@@ -265,7 +275,7 @@ impl Tenant {
     }
 
     /// Other destinations than the default are opened with the server's credentials, so only operators choose them.
-    fn check_destination(&self, url: Option<&str>) -> Result<()> {
+    pub(super) fn check_destination(&self, url: Option<&str>) -> Result<()> {
         url.map_or(Ok(()), |_| {
             check_operator(self.caller().principal(), "`destination_url`")
         })

@@ -14,6 +14,7 @@ mod composition;
 mod distributed;
 mod embedded;
 mod embeddings;
+mod erasure;
 mod feed;
 mod history;
 mod import;

@@ -26,7 +26,11 @@ use crate::types::quota::Quotas;
 /// Each operation checks its own [`Action`], whichever the request was admitted for, and fails with `PermissionDenied` without
 /// it. Its other errors and its cancel safety are those of the engine.
 #[derive(Debug, Clone, ThreadSafe)]
-pub struct Tenant(Arc<Admission>);
+pub struct Tenant {
+    admission: Arc<Admission>,
+    /// Whether its restores and merges may bring back erased documents.
+    pub(super) includes_erased: bool,
+}
 
 #[derive(Debug)]
 struct Admission {
@@ -76,7 +80,7 @@ impl Caller {
             None => (name, None),
         };
         let quotas = self.authorize(action, &name)?;
-        if let Some(alias) = alias.as_ref().filter(|_| action.role() == Role::Admin) {
+        if let Some(alias) = alias.as_ref().filter(|_| action.role() >= Role::Admin) {
             let (alias, namespace, key) = (alias.as_str(), name.as_str(), self.name());
             tracing::info!(target: "elacsym::audit", alias, namespace, key, "administrative call through an alias");
         }
@@ -88,7 +92,7 @@ impl Caller {
             xxh3_64_with_seed(self.name().as_bytes(), 1)
         };
         let now_ms = self.service().clock().monotonic_ms();
-        Ok(Tenant(Arc::new(Admission {
+        let admission = Arc::new(Admission {
             caller: self.clone(),
             name,
             alias,
@@ -102,23 +106,27 @@ impl Caller {
             }),
             share: self.service().tenancy().fairness.share(share_key, now_ms),
             query_vectors: Mutex::default(),
-        })))
+        });
+        Ok(Tenant {
+            admission,
+            includes_erased: false,
+        })
     }
 }
 
 impl Tenant {
     /// The sender of the request.
     pub fn caller(&self) -> &Caller {
-        &self.0.caller
+        &self.admission.caller
     }
 
     /// The name of the namespace.
     pub fn name(&self) -> &NamespaceName {
-        &self.0.name
+        &self.admission.name
     }
 
     pub(crate) fn alias(&self) -> Option<&NamespaceName> {
-        self.0.alias.as_ref()
+        self.admission.alias.as_ref()
     }
 
     /// Like [`Caller::receive`], but charges decompression and parsing to the tenant's share of the CPU.
@@ -136,12 +144,12 @@ impl Tenant {
         if let Err(error) = self.check(action) {
             return future::ready(Err(error)).boxed();
         }
-        let work = CpuShare::scope(Some(self.0.share.clone()), work);
+        let work = CpuShare::scope(Some(self.admission.share.clone()), work);
         with_creation_guard(Some(self.caller().creation_guard()), work).boxed()
     }
 
     pub(super) fn check(&self, action: Action) -> Result<()> {
-        if action == self.0.action {
+        if action == self.admission.action {
             return Ok(());
         }
         self.caller().authorize(action, self.name()).map(drop)
@@ -164,7 +172,7 @@ impl Tenant {
     }
 
     pub(super) fn cpu_share(&self) -> CpuShare {
-        self.0.share.clone()
+        self.admission.share.clone()
     }
 
     pub(super) fn engine(&self) -> &Engine {
@@ -172,11 +180,11 @@ impl Tenant {
     }
 
     pub(super) fn terms(&self) -> &Mutex<Terms> {
-        &self.0.terms
+        &self.admission.terms
     }
 
     pub(super) fn query_vectors(&self) -> &Mutex<QueryVectors> {
-        &self.0.query_vectors
+        &self.admission.query_vectors
     }
 
     /// The quotas, as of the last `confirm`.

@@ -24,6 +24,7 @@ use crate::wire::admin::keys::{parse_key, parse_key_quotas};
 use crate::wire::admin::page::Page;
 use crate::wire::admin::tenants::parse_quotas;
 use crate::wire::history::copy::parse_copy;
+use crate::wire::history::erasure::parse_erasure;
 use crate::wire::history::requests::{parse_merge, parse_undo};
 use crate::wire::namespace::metadata::parse_list;
 use crate::wire::namespace::schema::parse_schema_body;
@@ -47,6 +48,8 @@ enum Level {
     Writer,
     Admin,
     Operator,
+    /// An operator with the role `erase`.
+    Eraser,
 }
 
 /// The statuses that refuse an operation.
@@ -197,7 +200,7 @@ fn cases() -> Vec<Case> {
         tenant!(Writer, ReadOnly, create_snapshot("first")),
         tenant!(Writer, ReadOnly, branch_from(&name("acme-source"))),
         tenant!(Writer, ReadOnly, begin_copy(parse(parse_copy, json!({"source_namespace": "acme-source"})))),
-        tenant!(Writer, ReadOnly, begin_merge(parse(parse_merge, json!({"from": "acme-source"})))),
+        tenant!(Writer, ReadOnly, begin_merge(parse(parse_merge, json!({"from": "acme-source"})).0)),
         tenant!(Admin, Suspension, backups(None)),
         tenant!(Operator, Suspension, backups(Some("memory://"))),
         tenant!(Admin, Suspension, begin_backup("first".to_owned(), None, false)),
@@ -208,6 +211,7 @@ fn cases() -> Vec<Case> {
         tenant!(Operator, Suspension, restore_snapshot("missing", Some(&name("other")))),
         tenant!(Admin, ReadOnly, delete_snapshot("missing")),
         tenant!(Admin, ReadOnly, begin_undo(parse(parse_undo, json!({"since": {"seq": 0}, "dry_run": true})))),
+        tenant!(Eraser, ReadOnly, begin_erasure(parse(parse_erasure, json!({"ids": [1], "dry_run": true})))),
         tenant!(Admin, ReadOnly, begin_load(ImportOptions::default(), upload())),
         tenant!(Admin, ReadOnly, write_segments(&unknown_load(), ImportOptions::default(), upload())),
         tenant!(Admin, ReadOnly, index_load(&unknown_load(), Vec::new())),
@@ -298,6 +302,7 @@ async fn stage(level: Level, status: TenantStatus) -> (Node, Caller) {
         Level::Writer => json!({"role": "write", "namespaces": "*"}),
         Level::Admin => json!({"role": "admin", "namespaces": "acme*"}),
         Level::Operator => json!({"role": "admin", "namespaces": "*"}),
+        Level::Eraser => json!({"role": "erase", "namespaces": "*"}),
     };
     key["name"] = json!("caller");
     let (operator, (spec, limit)) = (root.operator().expect("an operator"), parse(parse_key, key));
@@ -315,9 +320,11 @@ async fn stage(level: Level, status: TenantStatus) -> (Node, Caller) {
 
 #[tokio::test]
 async fn every_operation_enforces_its_role_and_the_tenant_status() {
-    use Level::{Admin, Operator, Reader, Restricted, Stranger, Writer};
+    use Level::{Admin, Eraser, Operator, Reader, Restricted, Stranger, Writer};
     use TenantStatus::{Active, PendingDeletion, ReadOnly, Suspended};
-    for level in [Stranger, Restricted, Reader, Writer, Admin, Operator] {
+    for level in [
+        Stranger, Restricted, Reader, Writer, Admin, Operator, Eraser,
+    ] {
         for status in [Active, ReadOnly, Suspended, PendingDeletion] {
             let (node, caller) = stage(level, status).await;
             for case in cases() {
@@ -370,7 +377,7 @@ fn access_matrix_covers_every_service_operation() {
         }
     }
     // These reach no data, or only lead to the others.
-    let exempt_methods = "admit author caller charge_response check_any_namespace encode_response encode_result enter name operator owner parse payload rate receive renew service share_operation";
+    let exempt_methods = "admit author caller charge_response check_any_namespace encode_response encode_result enter including_erased name operator owner parse payload rate receive renew service share_operation";
     let cases = cases();
     let covered_operations = cases
         .iter()

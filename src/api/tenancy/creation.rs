@@ -81,6 +81,7 @@ impl Tenancy {
         limit: NamespaceLimit,
     ) -> Result<NewKey> {
         check_limit(spec.role, &spec.namespaces, limit)?;
+        self.engine.check_level("the role", spec.role.level())?;
         let new_key = self.auth.create_key(actor, spec).await?;
         let name = &new_key.key.name;
         let reset_record = |_| async move { Ok(empty_record(name, limit)) };
@@ -258,7 +259,7 @@ impl Tenancy {
 }
 
 fn is_operator(role: Role, namespaces: &[String]) -> bool {
-    role == Role::Admin && namespaces.iter().any(|pattern| pattern == "*")
+    role >= Role::Admin && namespaces.iter().any(|pattern| pattern == "*")
 }
 
 fn check_limit(role: Role, namespaces: &[String], limit: NamespaceLimit) -> Result<()> {

@@ -16,6 +16,8 @@ mod usage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tokio::sync::Mutex as AsyncMutex;
+
 use self::creators::Creators;
 use self::limiter::Limiter;
 use self::servers::Servers;
@@ -27,9 +29,9 @@ use crate::error::Result;
 use crate::format::access::TenantStatus;
 use crate::runtime::Fairness;
 use crate::runtime::clock::next_tick;
-use crate::types::NamespaceName;
 use crate::types::lock::Mutex;
 use crate::types::quota::{Quotas, ServerCount};
+use crate::types::{NamespaceName, Timestamp};
 
 pub use self::admin::{TenantStats, Totals, existing};
 pub use self::admission::{
@@ -39,6 +41,8 @@ pub use self::aliases::{AliasChange, alias_not_found};
 pub(crate) use self::cost::{LARGE_LIMIT, relative_cost};
 pub use self::creation::KeyQuotas;
 pub use self::limiter::RateStatus;
+
+const LOG_FAILURE: &str = "cannot read the access log";
 
 /// The tenants of a bucket, as one server sees them.
 #[derive(Debug)]
@@ -62,6 +66,8 @@ pub struct Tenancy {
     lookup_pauses: Mutex<BTreeMap<String, u64>>,
     refresh_ms: u64,
     deletion_grace_ms: u64,
+    /// For a server that scales to zero: the time at which it last began to read the access log. Locked during that read.
+    resumed_at: Option<AsyncMutex<Option<Timestamp>>>,
 }
 
 /// The lookup of a name's status and quotas.
@@ -126,15 +132,45 @@ impl Tenancy {
             lookup_pauses: Mutex::default(),
             refresh_ms: settings.auth.refresh_ms,
             deletion_grace_ms: settings.gc.undelete_grace_ms,
+            resumed_at: settings.server.scale_to_zero.then(AsyncMutex::default),
         })
     }
 
-    /// Reads keys and tenants before the first request. If the access log is unreadable, only operator keys work.
+    /// Reads keys and tenants before the first request, unless that is left to `resume`. If the access log is unreadable, only
+    /// operator keys work.
     ///
     /// Errors: `InvalidRequest` for the key set of tokens.
     pub async fn load(&self) -> Result<()> {
-        warn_on_error("cannot read the access log", self.log.refresh().await);
+        if !self.scales_to_zero() {
+            warn_on_error(LOG_FAILURE, self.read_access_log().await);
+        }
         self.auth.load().await
+    }
+
+    /// Whether the server follows the access log by `resume` alone.
+    pub fn scales_to_zero(&self) -> bool {
+        self.resumed_at.is_some()
+    }
+
+    /// Makes a server that scales to zero as current as one that has followed the access log all along. Cancel safe.
+    pub async fn resume(&self) {
+        let Some(resumed_at) = &self.resumed_at else {
+            return;
+        };
+        let mut resumed_at = resumed_at.lock().await;
+        // The monotonic clock of a frozen machine stands still.
+        let now = self.engine.clock().now();
+        if resumed_at.is_none_or(|at| now.0.abs_diff(at.0) >= self.refresh_ms) {
+            warn_on_error(LOG_FAILURE, self.read_access_log().await);
+            *resumed_at = Some(now);
+        }
+    }
+
+    /// Reads the access log, and empties the caches if it tells of an erasure. Errors: as `AccessLog::refresh`. Cancel safe.
+    async fn read_access_log(&self) -> Result<()> {
+        self.log.refresh().await?;
+        let erasure_seq = self.log.read(Directory::erasure_seq);
+        self.engine.admin().clear_caches_if_due(erasure_seq).await
     }
 
     /// Takes this server's share of the quotas before its first request.
@@ -147,7 +183,8 @@ impl Tenancy {
         self.terms.lookup(name)
     }
 
-    /// Follows the access log, deletes marked namespaces, counts servers and writes usage, for ever. Cancel safe.
+    /// Follows the access log, deletes marked namespaces, counts servers and writes usage, for ever. A server that scales to zero
+    /// only writes usage, so that it makes no request while idle. Cancel safe.
     pub async fn run(&self) {
         let flush_ms = self.metering.flush_secs.saturating_mul(1_000);
         let usage = async {
@@ -156,6 +193,10 @@ impl Tenancy {
                     .await;
             }
         };
+        if self.scales_to_zero() {
+            futures::join!(usage, self.auth.follow_key_set());
+            return;
+        }
         futures::join!(
             self.follow_access_log(),
             self.run_periodically(self.refresh_ms, "cannot delete a marked namespace", || self
@@ -169,10 +210,10 @@ impl Tenancy {
 
     /// Keeps the keys, statuses and quotas up to date, for ever. Cancel safe.
     pub async fn follow_access_log(&self) {
-        self.run_periodically(self.refresh_ms, "cannot read the access log", || {
-            self.log.refresh()
-        })
-        .await;
+        if !self.scales_to_zero() {
+            self.run_periodically(self.refresh_ms, LOG_FAILURE, || self.read_access_log())
+                .await;
+        }
     }
 
     /// Runs `work` at an interval, and logs the first of a series of failures.

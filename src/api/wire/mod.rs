@@ -6,6 +6,7 @@
 
 pub mod admin;
 pub mod byte_stream;
+mod encryption;
 pub mod history;
 pub mod iceberg;
 pub mod idempotency;

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::history::erasure::{ErasureProgress, ErasureReceipt};
 use super::history::requests::{BackupReply, MergeReply, RestoreReply, UndoReply};
 use super::namespace::compaction::CompactionReply;
 use super::status::ErrorReply;
@@ -31,6 +32,9 @@ pub struct OperationStatus<'a> {
     /// The end time in RFC 3339 format, once finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finish_time: Option<String>,
+    /// The progress of an erasure, while it runs on the server that answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<ErasureProgress>,
     /// The result, once finished.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub result: Option<OperationResult<'a>>,
@@ -87,6 +91,7 @@ pub enum ReportView<'a> {
     Backup(BackupReply),
     Merge(MergeReply<'a>),
     Undo(UndoReply),
+    Erasure(ErasureReceipt<'a>),
 }
 
 impl<'a> ReportView<'a> {
@@ -108,6 +113,7 @@ impl<'a> ReportView<'a> {
             Report::Backup(report) => Self::Backup(BackupReply::new(report, duration_ms)),
             Report::Merge(report) => Self::Merge(MergeReply::new(report, duration_ms)),
             Report::Undo(report) => Self::Undo(UndoReply::new(report, duration_ms)),
+            Report::Erasure(report) => Self::Erasure(ErasureReceipt::new(report, duration_ms)),
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::frame::{self, ObjectKind};
 use super::record::Record;
+use crate::lsm::erasure;
 use crate::types::quota::Quotas;
 use crate::types::{NamespaceName, Timestamp};
 
@@ -51,11 +52,13 @@ pub enum Role {
     Write,
     /// Deletes, restores and configures namespaces.
     Admin,
+    /// Erases documents, and with them the history.
+    Erase,
 }
 
 impl Role {
     /// All roles, weakest first.
-    pub const ALL: [Self; 3] = [Self::Read, Self::Write, Self::Admin];
+    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Admin, Self::Erase];
 
     /// The name the API uses.
     pub fn name(self) -> &'static str {
@@ -63,6 +66,15 @@ impl Role {
             Self::Read => "read",
             Self::Write => "write",
             Self::Admin => "admin",
+            Self::Erase => "erase",
+        }
+    }
+
+    /// The format level that a reader of a key with this role must know.
+    pub fn level(self) -> u16 {
+        match self {
+            Self::Read | Self::Write | Self::Admin => frame::LEVEL,
+            Self::Erase => erasure::LEVEL,
         }
     }
 }
@@ -169,7 +181,17 @@ impl AliasRecord {
     pub const LEVEL: u16 = 12;
 }
 
-/// A change to the keys, tenants or aliases.
+/// An erasure of chosen documents, without their ids or their filter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ErasureRecord {
+    /// The name of the namespace.
+    pub namespace: String,
+    /// The number of documents that were erased; `None` in the entry that precedes the work.
+    pub rows: Option<u64>,
+}
+
+/// A change to the keys, tenants or aliases, or an erasure.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccessChange {
@@ -185,6 +207,8 @@ pub enum AccessChange {
     PutAlias(AliasRecord),
     /// Removes the alias of this name.
     RemoveAlias(String),
+    /// Records the start or the end of an erasure. At its end, every server empties its caches.
+    Erasure(ErasureRecord),
 }
 
 /// An entry of the access log.
@@ -216,6 +240,9 @@ pub struct AccessCheckpoint {
     /// The aliases, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<AliasRecord>,
+    /// The number of the last entry that ended an erasure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure_seq: Option<u64>,
 }
 
 /// The limit on the namespaces that a key creates.
@@ -266,6 +293,8 @@ impl Record for AccessEntry {
         match &self.change {
             AccessChange::PutTenant(tenant) => tenant.level(),
             AccessChange::PutAlias(_) | AccessChange::RemoveAlias(_) => AliasRecord::LEVEL,
+            AccessChange::PutKey(key) => key.role.level(),
+            AccessChange::Erasure(_) => erasure::LEVEL,
             _ => frame::LEVEL,
         }
     }
@@ -277,6 +306,12 @@ impl Record for AccessCheckpoint {
     fn level(&self) -> u16 {
         let levels = self.tenants.iter().map(TenantRecord::level);
         let alias_level = self.aliases.first().map(|_| AliasRecord::LEVEL);
-        levels.chain(alias_level).max().unwrap_or(frame::LEVEL)
+        let key_levels = self.keys.iter().map(|key| key.role.level());
+        let erasure_level = self.erasure_seq.map(|_| erasure::LEVEL);
+        let levels = levels
+            .chain(alias_level)
+            .chain(key_levels)
+            .chain(erasure_level);
+        levels.max().unwrap_or(frame::LEVEL)
     }
 }

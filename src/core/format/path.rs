@@ -20,6 +20,25 @@ pub fn certificate(version: u32, location: &str) -> String {
     format!("certified/{version}-{:032x}", xxh3_128(location.as_bytes()))
 }
 
+/// The advisory place of `elacsym maintain`: the last name that an unfinished sweep has begun, or the time of a finished one.
+pub const SWEEP: &str = "sweep";
+
+/// Prefix of the markers of a name's erasures, which its backups outlive.
+pub fn erasure_prefix(name: &NamespaceName) -> String {
+    format!("erasures/{name}!/")
+}
+
+/// The empty marker of an erasure of chosen documents at a position of an incarnation's log.
+pub fn erasure(name: &NamespaceName, id: NamespaceId, seq: WalSeq) -> String {
+    format!("{}{id}.{:020}", erasure_prefix(name), seq.0)
+}
+
+/// Parses a key that [`erasure`] has built.
+pub fn parse_erasure(name: &NamespaceName, key: &str) -> Option<(NamespaceId, WalSeq)> {
+    let (id, seq) = key.strip_prefix(&erasure_prefix(name))?.split_once('.')?;
+    Some((NamespaceId(id.parse().ok()?), WalSeq(seq.parse().ok()?)))
+}
+
 /// Prefix of all quarantine markers.
 pub const QUARANTINE: &str = "quarantine/";
 

@@ -11,7 +11,8 @@ use super::json;
 use super::path::KeyKind;
 use crate::error::Result;
 use crate::lsm::entry::Id16;
-use crate::lsm::{State, checkpoint, vector_index};
+use crate::lsm::{State, checkpoint, erasure, settings, vector_index};
+use crate::types::encryption::{self, EncryptionKey};
 use crate::types::{NamespaceId, Timestamp};
 
 /// `STORE`: the identity of the bucket.
@@ -61,13 +62,42 @@ pub enum Genesis {
         /// The namespace that may hold its pin.
         parent: NamespaceId,
     },
+    /// Created in either way, under a customer's key.
+    Encrypted {
+        /// The original name; informational only.
+        name: String,
+        /// The source, if it is a branch.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        parent: Option<NamespaceId>,
+        /// The key, for writers that have no state of the namespace.
+        key: EncryptionKey,
+    },
 }
 
 impl Genesis {
+    /// Chooses the variant.
+    pub fn new(name: String, parent: Option<NamespaceId>, key: Option<EncryptionKey>) -> Self {
+        match (parent, key) {
+            (_, Some(key)) => Self::Encrypted { name, parent, key },
+            (Some(parent), None) => Self::Branched { name, parent },
+            (None, None) => Self::Created { name },
+        }
+    }
+
+    /// The customer's key, if the namespace has one.
+    pub fn key(&self) -> Option<&EncryptionKey> {
+        match self {
+            Self::Created { .. } | Self::Branched { .. } => None,
+            Self::Encrypted { key, .. } => Some(key),
+        }
+    }
+
     /// The original name.
     pub fn name(&self) -> &str {
         match self {
-            Self::Created { name } | Self::Branched { name, .. } => name,
+            Self::Created { name } | Self::Branched { name, .. } | Self::Encrypted { name, .. } => {
+                name
+            }
         }
     }
 
@@ -76,6 +106,7 @@ impl Genesis {
         match self {
             Self::Created { .. } => None,
             Self::Branched { parent, .. } => Some(*parent),
+            Self::Encrypted { parent, .. } => *parent,
         }
     }
 }
@@ -148,7 +179,11 @@ impl Record for Genesis {
     const KIND: ObjectKind = ObjectKind::Genesis;
 
     fn level(&self) -> u16 {
-        self.parent().map_or(frame::LEVEL, |_| checkpoint::LEVEL)
+        match self {
+            Self::Created { .. } => frame::LEVEL,
+            Self::Branched { .. } => checkpoint::LEVEL,
+            Self::Encrypted { .. } => encryption::LEVEL,
+        }
     }
 }
 impl Record for Pin {
@@ -174,6 +209,7 @@ impl Record for State {
 
     fn level(&self) -> u16 {
         let log_level = match (self.slot_hash, self.restored) {
+            _ if self.erasure.is_some() => erasure::LEVEL,
             _ if !self.positions.is_empty() => crate::types::position::LEVEL,
             _ if self.loaded_at.is_some() => crate::lsm::load::LEVEL,
             _ if self.level >= checkpoint::LEVEL.into() => checkpoint::LEVEL,
@@ -183,6 +219,7 @@ impl Record for State {
         };
         let segments = self.segments.iter().map(|segment| &**segment);
         let index_level = vector_index::required_level(segments);
+        let log_level = log_level.max(settings::required_level(&self.config));
         self.schema.level().max(log_level).max(index_level)
     }
 }

@@ -370,6 +370,20 @@ fn vector_frame_type(element: VectorElement) -> u16 {
     }
 }
 
+/// The object that replaces a truncated slot whose contents must go before the slot itself may.
+pub fn erased_slot() -> Vec<u8> {
+    frame::seal_at(
+        frame::ObjectKind::ErasedSlot,
+        crate::lsm::erasure::LEVEL,
+        &[],
+    )
+}
+
+/// Whether a slot, or a read of its header, is such an object.
+pub fn is_erased(bytes: &[u8]) -> bool {
+    bytes.len() == frame::HEADER_BYTES && bytes == erased_slot()
+}
+
 /// The permanent number of an entry kind. 16 (parts of a large write) is reserved.
 fn kind_number(entry: &Entry) -> u16 {
     match entry {
@@ -395,11 +409,12 @@ fn kind_number(entry: &Entry) -> u16 {
         Entry::Restore { .. } => 21,
         Entry::VectorIndex { .. } => 22,
         Entry::DropVectorIndex { .. } => 23,
+        Entry::Erase { .. } => 24,
     }
 }
 
 fn check_kind(key: &str, kind: u16) -> Result<()> {
-    if matches!(kind, 1..=15 | 17..=23) {
+    if matches!(kind, 1..=15 | 17..=24) {
         return Ok(());
     }
     Err(unknown_format(

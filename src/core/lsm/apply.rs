@@ -35,6 +35,9 @@ impl State {
         self.advance_position(header, entry.counted_bytes(header));
         let outcome = self.apply_entry(header, entry);
         self.remember_batch(header.seq, entry);
+        if outcome == ApplyOutcome::Effective {
+            self.track_change(entry);
+        }
         if let Err(violation) = invariant::check(self, state_before.as_ref()) {
             debug_assert!(false, "{violation}");
             return Err(Error::corrupted(violation));
@@ -107,7 +110,7 @@ impl State {
             Entry::Truncate { floor, retained } => self.apply_truncate(*floor, retained),
             Entry::Drop { .. } => self.change_lifecycle(Lifecycle::Live, Lifecycle::Dropped),
             Entry::Undrop { record } => self.apply_undrop(*record),
-            Entry::Reap => self.change_lifecycle(Lifecycle::Dropped, Lifecycle::Reaped),
+            Entry::Reap => self.apply_reap(),
             Entry::SetLevel { level } => {
                 self.level = self.level.max(*level);
                 ApplyOutcome::Effective
@@ -129,7 +132,45 @@ impl State {
             Entry::Restore {
                 source, checkpoint, ..
             } => self.apply_restore(*source, checkpoint),
+            Entry::Erase { step } => {
+                self.apply_erasure(*step);
+                ApplyOutcome::Effective
+            }
         }
+    }
+
+    /// Tells the record of erasures about an entry that has taken effect.
+    fn track_change(&mut self, entry: &Entry) {
+        match entry {
+            Entry::Write(write) => self.note_change(self.seq, write.load.is_some()),
+            Entry::Schema { .. } | Entry::Snapshots { .. } | Entry::Lost { .. } => {
+                self.note_change(self.seq, false);
+            }
+            Entry::Restore { .. } => self.note_change(self.seq, true),
+            // A bulk load is nothing but this entry.
+            Entry::Flush {
+                up_to,
+                segments,
+                deletions,
+                ..
+            } if !segments.is_empty() || !deletions.is_empty() => {
+                self.note_change(*up_to, !deletions.is_empty());
+            }
+            _ => {}
+        }
+    }
+
+    /// The last state stays for good. Under erasure it lists no segments, whose statistics hold ids and values.
+    fn apply_reap(&mut self) -> ApplyOutcome {
+        let outcome = self.change_lifecycle(Lifecycle::Dropped, Lifecycle::Reaped);
+        if outcome == ApplyOutcome::Effective && self.erasure.is_some() {
+            self.segments.clear();
+            self.claims.clear();
+            self.merging.clear();
+            self.positions = Arc::default();
+            self.reset();
+        }
+        outcome
     }
 
     fn apply_write(&mut self, seq: WalSeq, write: &WriteEntry) -> ApplyOutcome {

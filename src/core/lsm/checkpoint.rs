@@ -71,6 +71,7 @@ impl Checkpoint {
         let segments = self.segments.iter().map(Arc::as_ref);
         LEVEL
             .max(self.schema.level())
+            .max(super::settings::required_level(&self.config))
             .max(vector_index::required_level(segments))
     }
 

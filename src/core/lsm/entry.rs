@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{self, Checkpoint, Parent, RestoreSource, Snapshot};
+use super::erasure::{self, ErasureStep};
 use super::load::{self, Load};
 use super::segment::{DeletionUpdate, IndexUpdate, Segment, SegmentId};
 use super::segment_list;
@@ -265,12 +266,18 @@ pub enum Entry {
         /// The new contents.
         checkpoint: Checkpoint,
     },
+    /// Records a step of an erasure.
+    Erase {
+        /// The step.
+        step: ErasureStep,
+    },
 }
 
 impl Entry {
     /// The format level that a reader must support.
     pub fn level(&self) -> u16 {
         match self {
+            Self::Erase { .. } => erasure::LEVEL,
             Self::Write(write) if !write.positions.is_empty() => position::LEVEL,
             Self::Write(WriteEntry {
                 load: Some(load), ..
@@ -339,6 +346,7 @@ impl Entry {
             | Self::Undrop { .. }
             | Self::Reap
             | Self::SetLevel { .. }
+            | Self::Erase { .. }
             | Self::Lost { .. } => None,
         }
     }

@@ -10,6 +10,8 @@ mod apply;
 pub mod chain;
 pub mod checkpoint;
 pub mod entry;
+pub mod erasure;
+pub mod erasure_rules;
 mod id_index;
 pub mod indexing;
 pub mod invariant;

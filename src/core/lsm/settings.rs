@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use crate::types::encryption::{self, EncryptionKey};
 use crate::types::settings::{
     MergeSettings, MergeSettingsChange, Pinning, Settings, SettingsChange,
 };
@@ -31,6 +32,10 @@ pub(super) const MERGE_LOST: &str = "merge.lost.";
 pub(super) const EMBEDDED_FROM: &str = "embedded_from.";
 /// The prefix of the key of the reason for which a backfill waits. The name of its attribute follows.
 pub(super) const BACKFILL_ERROR: &str = "backfill_error.";
+/// The key of the name of the customer's encryption key.
+const ENCRYPTION_KEY: &str = "encryption.key";
+/// The prefix of the keys of its context. The name of a pair follows.
+const ENCRYPTION_CONTEXT: &str = "encryption.context.";
 /// The value of an enabled flag.
 const FLAG_ON: &str = "true";
 
@@ -58,6 +63,39 @@ pub fn num_shards(config: &BTreeMap<String, String>) -> Option<u32> {
 /// The number of replicas, if the namespace is pinned.
 pub fn replicas(config: &BTreeMap<String, String>) -> Option<u32> {
     parse_setting(config, PINNING)
+}
+
+/// The customer's key, if the namespace has one.
+pub fn encryption_key(config: &BTreeMap<String, String>) -> Option<EncryptionKey> {
+    let pair = |(key, value): (&String, &String)| {
+        Some((
+            key.strip_prefix(ENCRYPTION_CONTEXT)?.to_owned(),
+            value.clone(),
+        ))
+    };
+    Some(EncryptionKey {
+        name: config.get(ENCRYPTION_KEY)?.clone(),
+        context: config.iter().filter_map(pair).collect(),
+    })
+}
+
+/// Replaces the customer's key in the settings of a new namespace.
+pub fn set_encryption_key(config: &mut BTreeMap<String, String>, key: Option<&EncryptionKey>) {
+    config.retain(|name, _| name != ENCRYPTION_KEY && !name.starts_with(ENCRYPTION_CONTEXT));
+    if let Some(key) = key {
+        config.insert(ENCRYPTION_KEY.to_owned(), key.name.clone());
+        for (name, value) in &key.context {
+            config.insert(format!("{ENCRYPTION_CONTEXT}{name}"), value.clone());
+        }
+    }
+}
+
+/// The format level that settings require: a release that ignored a key would write without it.
+pub fn required_level(config: &BTreeMap<String, String>) -> u16 {
+    match config.contains_key(ENCRYPTION_KEY) {
+        true => encryption::LEVEL,
+        false => 1,
+    }
 }
 
 /// The settings that a branch, copy or backup inherits: all but the pinning, which costs servers memory.

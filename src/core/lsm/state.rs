@@ -7,10 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{Checkpoint, Parent, RestoreSource, Snapshot};
 use super::entry::{ClaimKind, Id16, KeyedRequest};
+use super::erasure::Erasure;
 use super::segment::{Segment, SegmentId, VectorIndex};
 use super::settings;
 use super::types::Rotation;
 use super::vector_index::{distinct_objects, vector_index_files};
+use crate::types::encryption::EncryptionKey;
 use crate::types::position::Positions;
 use crate::types::settings::Settings;
 use crate::types::{NamespaceSchema, Nonce, ObjectRef, SlotHash, SlotName, Timestamp, WalSeq};
@@ -121,6 +123,9 @@ pub struct State {
     /// The places up to which the documents have applied outside sources.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub positions: Arc<Positions>,
+    /// The record of erasures, from the first one on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<Erasure>,
 }
 
 /// The outcome of applying an entry.
@@ -176,6 +181,7 @@ impl State {
             snapshots: Arc::default(),
             loaded_at: None,
             positions: Arc::default(),
+            erasure: None,
         }
     }
 
@@ -183,7 +189,7 @@ impl State {
     pub fn next_slot(&self) -> SlotName {
         match self.blocks.last() {
             None => SlotName { block: 0, idx: 0 },
-            Some(block) if self.is_full(block) => SlotName {
+            Some(block) if self.is_full(block) || self.is_sealed() => SlotName {
                 block: block.number.saturating_add(1),
                 idx: 0,
             },
@@ -231,6 +237,11 @@ impl State {
     /// The namespace settings.
     pub fn settings(&self) -> Settings {
         settings::of_config(&self.config)
+    }
+
+    /// The customer's key under which the store encrypts the namespace.
+    pub fn encryption_key(&self) -> Option<EncryptionKey> {
+        settings::encryption_key(&self.config)
     }
 
     /// Looks up whether a batch was committed; `from` is the earliest sequence it could have.

@@ -143,6 +143,30 @@ pub fn pick_obsolete(state: &State, min_rows: u64) -> Option<&Arc<VectorIndex>> 
     })
 }
 
+/// Whether an index has entries for rows that the segments no longer hold, not even as deleted ones.
+pub fn has_lost_rows(state: &State) -> bool {
+    state.vector_indexes().into_iter().any(|index| {
+        let members = state
+            .segments
+            .iter()
+            .flat_map(|segment| &segment.vector_indexes);
+        let members = members.filter(|indexed| indexed.index.key() == index.key());
+        members.map(|indexed| indexed.rows).sum::<u64>() < index.live_rows
+    })
+}
+
+/// Plans the build that trains an index again on its live rows alone. `None` if they are too few for an index.
+pub fn retraining(state: &State, index: &Arc<VectorIndex>, min_rows: u64) -> Option<IndexJob> {
+    let tier = Tier::of_index(state, index);
+    let has_attribute = state.schema.index_metric(index.attribute).is_some();
+    (has_attribute && tier.live_rows >= min_rows.max(1)).then(|| IndexJob {
+        attribute: index.attribute,
+        inputs: tier.segments,
+        replaced: vec![index.key().to_owned()],
+        base: None,
+    })
+}
+
 /// Picks the next build, if any, among the segments that pass `is_available`. `sizes` gives those for a number of dimensions.
 pub fn pick_build(
     state: &State,

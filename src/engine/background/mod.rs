@@ -1,4 +1,4 @@
-//! The work that a node does unasked: it finds unflushed rows, runs backfills, purges and scheduled backups, and takes the census.
+//! The work that a node does unasked: it finds unflushed rows, runs backfills, purges, erasure and scheduled backups, and takes the census.
 //!
 //! Owns: the loops and their state. Must not know: how a flush works, slots, HTTP. The finder costs one LIST per round and none per namespace.
 //! Hints are advisory: one that is lost, stale or read by two nodes costs time or a request, never data. Read `finder.rs` first;
@@ -6,9 +6,11 @@
 
 pub(crate) mod backfill;
 mod census;
+mod deadline;
 mod finder;
 mod own_hints;
 mod schedule;
+mod scheduled;
 mod sweep;
 mod tails;
 #[cfg(test)]
@@ -32,6 +34,7 @@ use finder::Finder;
 
 pub use self::backfill::ModelLoading;
 pub use self::census::Census;
+pub use self::scheduled::{RunOptions, RunReport};
 pub use self::tails::UnflushedTail;
 
 /// Settings of the background loop.
@@ -101,7 +104,8 @@ impl Jobs {
         let stopped = stop.clone();
         tasks.spawn(async move {
             let backups = Backups::new(&jobs.catalog);
-            let scheduled = future::join3(
+            let scheduled = future::join4(
+                jobs.run_erasure_deadline(),
                 jobs.run_maintenance(),
                 backups.run_schedule(),
                 jobs.run_models_with(loading),

@@ -19,13 +19,14 @@ use super::registry::begin_log;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::record::{self, Genesis, NameRecord};
-use crate::lsm::checkpoint;
 use crate::lsm::state::Lifecycle;
-use crate::lsm::{Checkpoint, Entry, Parent, Snapshot, State};
+use crate::lsm::{Checkpoint, Entry, Parent, Snapshot, State, settings};
+use crate::lsm::{checkpoint, erasure};
 use crate::maintain;
 use crate::manifest::{self, pins};
 use crate::namespace::{Log, Namespace, admit_creation, not_found, snapshot_in};
 use crate::store::{Ownership, create_once};
+use crate::types::encryption::EncryptionKey;
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// Attempts when the source replaces a segment before the pin is in place.
@@ -47,6 +48,7 @@ pub(crate) struct Fork {
     catalog: Arc<Catalog>,
     vacancy: Vacancy,
     pub(crate) id: NamespaceId,
+    key: Option<EncryptionKey>,
     /// The timestamp of its marker.
     marked_at: Timestamp,
 }
@@ -75,15 +77,16 @@ impl Catalog {
         self: &Arc<Self>,
         vacancy: Vacancy,
         parent: Option<NamespaceId>,
+        key: Option<EncryptionKey>,
     ) -> Result<Fork> {
+        if let Some(key) = &key {
+            self.shared.admit_key(&vacancy.name, key).await?;
+        }
         admit_creation(&vacancy.name, vacancy.record, false).await?;
         let shared = &self.shared;
         let id = NamespaceId(Uuid::from_u128(shared.entropy.next_u128()));
-        let name = vacancy.name.to_string();
-        let genesis = match parent {
-            Some(parent) => Genesis::Branched { name, parent },
-            None => Genesis::Created { name },
-        };
+        shared.keys.note(id, key.as_ref());
+        let genesis = Genesis::new(vacancy.name.to_string(), parent, key.clone());
         // Dated ahead, so that the reaper leaves a fork alone even if there is no undelete period.
         let marked_at = Timestamp(
             vacancy
@@ -91,16 +94,17 @@ impl Catalog {
                 .0
                 .saturating_add_unsigned(shared.options.gc.claim_grace_ms),
         );
-        let (key, bytes) = (path::genesis(id), Bytes::from(record::encode(&genesis)));
+        let (object, bytes) = (path::genesis(id), Bytes::from(record::encode(&genesis)));
         future::try_join(
             shared.mark_dropped(id, Some(marked_at)),
-            create_once(&*shared.bucket, &key, bytes),
+            create_once(&*shared.bucket, &object, bytes),
         )
         .await?;
         Ok(Fork {
             catalog: Arc::clone(self),
             vacancy,
             id,
+            key,
             marked_at,
         })
     }
@@ -122,7 +126,8 @@ impl Catalog {
             self.shared
                 .quotas
                 .check(target, (&checkpoint.schema, footprint))?;
-            let fork = self.begin_fork(vacancy, Some(source.id())).await?;
+            let key = settings::encryption_key(&checkpoint.config);
+            let fork = self.begin_fork(vacancy, Some(source.id()), key).await?;
             let parent = Parent {
                 namespace: source.id(),
                 name: source.name.to_string(),
@@ -168,10 +173,12 @@ async fn pin(
         .objects()
         .map(|object| object.path.clone())
         .collect();
-    if objects.is_empty() {
+    if !objects.is_empty() {
+        pins::create(&*source.shared.bucket, source.id(), branch, objects).await?;
+    } else if source.shared.options.format_level < erasure::LEVEL {
+        // From that level on, an erasure tells by the source's level that it may have branches.
         return Ok(true);
     }
-    pins::create(&*source.shared.bucket, source.id(), branch, objects).await?;
     let is_pin_held = |state: &State| match state.life {
         Lifecycle::Live => Ok(snapshot
             .is_some_and(|snapshot| state.has_snapshot_of(snapshot.manifest))
@@ -198,13 +205,15 @@ impl Fork {
     ) -> Result<Log> {
         let shared = &self.catalog.shared;
         let seq = checkpoint.fork_seq();
+        let mut checkpoint = Checkpoint {
+            seq,
+            ..checkpoint.clone()
+        };
+        settings::set_encryption_key(&mut checkpoint.config, self.key.as_ref());
         let entry = Entry::Fork {
             rotation: shared.options.rotation,
             parent,
-            checkpoint: Checkpoint {
-                seq,
-                ..checkpoint.clone()
-            },
+            checkpoint,
         };
         let log = begin_log(&shared.wal(self.id), seq, entry).await?;
         maintain::create_manifest(shared, self.id, &log.state).await?;

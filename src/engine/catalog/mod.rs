@@ -27,7 +27,7 @@ use crate::types::lock::{Mutex, RwLock};
 pub(crate) use self::charge::ModelCharge;
 pub use self::name::NamespacePage;
 pub use self::reap::ReapReport;
-pub(crate) use self::reap::birth_name;
+pub(crate) use self::reap::{birth_name, read_genesis};
 
 /// Attempts per request when the name is concurrently dropped and recreated.
 pub(crate) const NAME_ATTEMPTS_MAX: u32 = 4;

@@ -16,6 +16,7 @@ use crate::boxed;
 use crate::error::Result;
 use crate::format::path;
 use crate::format::record::{self, Genesis};
+use crate::lsm::erasure::{self, ErasureStep};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
 use crate::maintain;
@@ -150,14 +151,7 @@ impl Catalog {
             return Ok(ReapOutcome::Nothing);
         };
         let name = NamespaceName::parse(genesis.name())?;
-        let namespace = match self.open_incarnation(&name, id, 0).await {
-            Err(_) if self.is_unborn(&name, id).await? => {
-                // Taking the first slot stops a fork that is only slow.
-                begin_empty_log(shared, &shared.wal(id)).await?;
-                self.open_incarnation(&name, id, 0).await?
-            }
-            opened => opened?,
-        };
+        let namespace = self.open_marked(&name, id).await?;
         let mut state = Arc::clone(&namespace.view().state);
         if state.life != Lifecycle::Reaped {
             if let Some(outcome) = self
@@ -165,6 +159,18 @@ impl Catalog {
                 .await?
             {
                 return Ok(outcome);
+            }
+            // The last state stays for good, and no later erasure would find it.
+            let has_values =
+                !state.segments.is_empty() || shared.options.erasure_deadline.is_some();
+            if has_values
+                && state.erasure.is_none()
+                && shared.options.format_level >= erasure::LEVEL
+            {
+                let Some(erased_state) = begin_erasure(&namespace, &state).await? else {
+                    return Ok(ReapOutcome::Held);
+                };
+                state = erased_state;
             }
             // Any commit since the name was resolved, especially an undelete, defers the reap.
             let reap = |newest_state: &State, _| {
@@ -191,6 +197,12 @@ impl Catalog {
         ] {
             n_deleted += delete_prefix(shared, &prefix, &tombstone).await?;
         }
+        if state.erasure.is_some() {
+            delete_hint(shared, &name, id).await?;
+        }
+        if shared.options.erasure_deadline.is_some() {
+            erase_slots(shared, id).await?;
+        }
         // Nodes with a fresh proof skip the anchor check, so the slots must stay occupied.
         if shared.bucket.kind() == StoreKind::Http
             && !has_outlived_proofs(shared, &tombstone, now).await?
@@ -213,8 +225,64 @@ impl Catalog {
         })
     }
 
+    /// Removes a dropped or reaped incarnation now, with all that its log and its last state hold. Returns `false` if it is live again.
+    ///
+    /// Errors: `Unavailable`, `OutcomeUnknown`, `Corrupted`.
+    pub(crate) async fn erase_dropped(&self, namespace: &Arc<Namespace>) -> Result<bool> {
+        let (shared, id) = (&self.shared, namespace.id());
+        let state = Arc::clone(&namespace.refresh().await?.state);
+        if state.life == Lifecycle::Dropped && state.erasure.is_none() {
+            begin_erasure(namespace, &state).await?;
+        }
+        if state.life != Lifecycle::Live {
+            let marker_time = purge_marker_time(&state);
+            shared.mark_dropped(id, Some(marker_time)).await?;
+            let now = shared.store_time_or_own().await?;
+            self.reap_namespace(id, marker_time, now).await?;
+        }
+        let is_reaped = namespace.refresh().await?.state.life == Lifecycle::Reaped;
+        if is_reaped {
+            delete_hint(shared, &namespace.name, id).await?;
+            erase_slots(shared, id).await?;
+        }
+        Ok(is_reaped)
+    }
+
+    /// Like `erase_dropped`, for a fork that has not got its name: one that was abandoned, or is stopped by this.
+    pub(crate) async fn erase_unnamed(&self, name: &NamespaceName, id: NamespaceId) -> Result<()> {
+        let namespace = self.open_marked(name, id).await?;
+        let state = Arc::clone(&namespace.view().state);
+        let marker_time = purge_marker_time(&state);
+        match self
+            .reason_to_skip(name, &namespace, &state, marker_time)
+            .await?
+        {
+            Some(ReapOutcome::Held) if state.life == Lifecycle::Live => {
+                self.erase_dropped(&namespace).await.map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn open_marked(&self, name: &NamespaceName, id: NamespaceId) -> Result<Arc<Namespace>> {
+        match self.open_incarnation(name, id, 0).await {
+            Err(_) if self.is_unborn(name, id).await? => {
+                // Taking the first slot stops a fork that is only slow.
+                begin_empty_log(&self.shared, &self.shared.wal(id)).await?;
+                self.open_incarnation(name, id, 0).await
+            }
+            opened => opened,
+        }
+    }
+
+    /// The incarnations that await the reaper. Errors: `Unavailable`.
+    pub(crate) async fn dropped_ids(&self) -> Result<BTreeSet<NamespaceId>> {
+        let markers = list_markers(&self.shared).await?;
+        Ok(markers.into_iter().map(|(_, id)| id).collect())
+    }
+
     /// Whether an incarnation has neither a name nor a log: its creator stopped after the birth record.
-    pub(super) async fn is_unborn(&self, name: &NamespaceName, id: NamespaceId) -> Result<bool> {
+    pub(crate) async fn is_unborn(&self, name: &NamespaceName, id: NamespaceId) -> Result<bool> {
         let bucket = &*self.shared.bucket;
         for prefix in [path::wal_prefix(id), path::manifest_prefix(id)] {
             if !bucket.list(&prefix, None, Some(1)).await?.is_empty() {
@@ -324,6 +392,34 @@ impl Catalog {
     }
 }
 
+/// Begins the record of erasures if the log is still at `state`, so that its last state lists no segments. Returns the new state.
+async fn begin_erasure(namespace: &Arc<Namespace>, state: &State) -> Result<Option<Arc<State>>> {
+    let step = ErasureStep::Begin;
+    let begin = |newest_state: &State, _| {
+        Ok((newest_state.seq == state.seq).then_some(Entry::Erase { step }))
+    };
+    let seq = maintain::commit_with(namespace, begin).await?;
+    let state = Arc::clone(&namespace.view().state);
+    Ok((seq == Some(state.seq)).then_some(state))
+}
+
+/// Deletes the hint of a name if it still has a state of this incarnation.
+async fn delete_hint(shared: &NodeState, name: &NamespaceName, id: NamespaceId) -> Result<()> {
+    let (_, hint) = name::find_newest_record(&*shared.bucket, name).await?;
+    if hint.is_some_and(|hint| hint.namespace == id) {
+        shared.bucket.delete(&path::name_hint(name)).await?;
+    }
+    Ok(())
+}
+
+/// Empties the slots of a reaped namespace, which a remote store keeps for a while.
+async fn erase_slots(shared: &NodeState, id: NamespaceId) -> Result<()> {
+    if shared.bucket.kind() == StoreKind::Http {
+        maintain::erase_slots_below(shared, id, u64::MAX).await?;
+    }
+    Ok(())
+}
+
 /// Lists the markers of all dropped namespaces, skipping malformed keys.
 pub(super) async fn list_markers(shared: &NodeState) -> Result<Vec<(Timestamp, NamespaceId)>> {
     let mut markers = Vec::new();
@@ -360,7 +456,8 @@ pub(crate) async fn birth_name(
         .transpose()
 }
 
-async fn read_genesis(shared: &NodeState, id: NamespaceId) -> Result<Option<Genesis>> {
+/// Reads the birth record of an incarnation, if it has one.
+pub(crate) async fn read_genesis(shared: &NodeState, id: NamespaceId) -> Result<Option<Genesis>> {
     read_decoded(&*shared.bucket, &path::genesis(id), record::decode).await
 }
 

@@ -16,7 +16,7 @@ use crate::error::{Code, Error, Result};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
 use crate::format::{Effects, path, wal as codec};
 use crate::lsm::naming::{self, Step};
-use crate::lsm::{Entry, Rotation, State};
+use crate::lsm::{Checkpoint, Entry, Rotation, State, settings};
 use crate::maintain;
 use crate::namespace::{
     FreshView, Log, Namespace, NodeState, Prefetch, Speculation, TailAnchor, TailLoad, View,
@@ -25,6 +25,7 @@ use crate::namespace::{
 use crate::runtime::clock::within_ms;
 use crate::store::{Ownership, StoreKind, create_once};
 use crate::telemetry::Span;
+use crate::types::encryption::EncryptionKey;
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
 use crate::wal::{AppendStatus, Proof, Wal};
 
@@ -95,6 +96,15 @@ impl Catalog {
 
     /// Opens a name, or creates it empty.
     pub(crate) async fn find_or_create(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
+        self.find_or_create_with(name, None).await
+    }
+
+    /// Like `find_or_create`. A namespace that it creates gets `key`.
+    pub(crate) async fn find_or_create_with(
+        &self,
+        name: &NamespaceName,
+        key: Option<&EncryptionKey>,
+    ) -> Result<Arc<Namespace>> {
         if let Some(open) = self.get(name) {
             open.touch();
             return Ok(open);
@@ -107,8 +117,11 @@ impl Catalog {
             match self.resolve_live::<()>(name, None).await? {
                 Ok(lookup) => return Ok(self.register(lookup.namespace)),
                 Err(next_record) => {
+                    if let Some(key) = key {
+                        self.shared.admit_key(name, key).boxed().await?;
+                    }
                     admit_creation(name, next_record, true).await?;
-                    let creation = self.create(name, next_record).boxed().await;
+                    let creation = self.create(name, next_record, key).boxed().await;
                     self.shared
                         .store_health
                         .writable
@@ -321,17 +334,24 @@ impl Catalog {
 
     /// Creates an incarnation, then the record that binds the name to it. Returns `None` if another node won the race. A
     /// crash in between leaves an unnamed incarnation.
-    async fn create(&self, name: &NamespaceName, record: u64) -> Result<Option<Arc<Namespace>>> {
+    async fn create(
+        &self,
+        name: &NamespaceName,
+        record: u64,
+        key: Option<&EncryptionKey>,
+    ) -> Result<Option<Arc<Namespace>>> {
         let bucket = &*self.shared.bucket;
         let id = NamespaceId(Uuid::from_u128(self.shared.entropy.next_u128()));
-        let genesis = Genesis::Created {
-            name: name.to_string(),
-        };
+        let genesis = Genesis::new(name.to_string(), None, key.cloned());
+        self.shared.keys.note(id, key);
         let bytes = Bytes::from(record::encode(&genesis));
         create_once(bucket, &path::genesis(id), bytes).await?;
         let wal = self.shared.wal(id);
         let began_ms = self.shared.clock.monotonic_ms();
-        let log = begin_empty_log(&self.shared, &wal).await?;
+        let log = match key {
+            None => begin_empty_log(&self.shared, &wal).await?,
+            Some(key) => begin_encrypted_log(&self.shared, &wal, key).await?,
+        };
         let create_record = NameRecord::Created { namespace: id };
         match name::put_record(bucket, name, record, create_record).await? {
             Ownership::Ours => {
@@ -422,6 +442,19 @@ pub(super) async fn begin_empty_log(shared: &NodeState, wal: &Wal) -> Result<Log
     let entry = Entry::Init {
         created_at_ms: shared.clock.now().0,
         rotation: (rotation != Rotation::default()).then_some(rotation),
+    };
+    begin_log(wal, WalSeq(0), entry).await
+}
+
+/// Like [`begin_empty_log`], with a key. That is a setting, which only the entry of a fork brings along.
+async fn begin_encrypted_log(shared: &NodeState, wal: &Wal, key: &EncryptionKey) -> Result<Log> {
+    let rotation = shared.options.rotation;
+    let mut checkpoint = Checkpoint::of(&State::initial(rotation), WalSeq(0));
+    settings::set_encryption_key(&mut checkpoint.config, Some(key));
+    let entry = Entry::Fork {
+        rotation,
+        parent: None,
+        checkpoint,
     };
     begin_log(wal, WalSeq(0), entry).await
 }

@@ -40,10 +40,16 @@ impl Elacsym {
         let node_parts = Parts::open(&settings).await?;
         let mut node = Node::open(&settings, &node_parts).await?;
         node.start_background(&settings);
-        Ok(Self {
+        Ok(Self::of_node(node, settings))
+    }
+
+    /// Wraps a node that its caller has put together.
+    #[doc(hidden)]
+    pub fn of_node(node: Node, settings: Settings) -> Self {
+        Self {
             node: Arc::new(node),
             settings: Arc::new(settings),
-        })
+        }
     }
 
     /// Returns a handle to a namespace, which need not exist. An invalid name fails each operation.

@@ -1,10 +1,14 @@
 //! The history of a namespace: branches, copies, merges, snapshots, undos and the versions of a document.
 
+use std::sync::Arc;
+
+use super::Filter;
 use super::document::Literal;
 use super::handle::Namespace;
 use super::validate::{check_points, check_range};
 use crate::engine::{
-    CopyReport, Location, Merge, MergeReport, OnConflict, Snapshot, Undo, UndoReport, Versions,
+    CopyReport, Erase, ErasureReport, Location, Merge, MergeReport, OnConflict, Snapshot, Undo,
+    UndoReport, Versions,
 };
 use crate::error::Result;
 use crate::query::request::Point;
@@ -92,6 +96,17 @@ impl Namespace {
         engine
             .history()
             .restore_snapshot(&name, snapshot, Some(&target))
+            .await
+    }
+
+    /// Deletes the documents that match a filter, and removes them from the namespace's files, history and caches. The report names
+    /// the snapshots, branches and backups that still hold them.
+    pub async fn erase(&self, filter: Filter) -> Result<ErasureReport> {
+        let (engine, name) = self.target()?;
+        let request = Erase::new(filter.into_tree()?);
+        engine
+            .history()
+            .erase(&name, &request, &Arc::default())
             .await
     }
 

@@ -61,6 +61,12 @@ impl Admin {
         Ok(())
     }
 
+    /// Empties the caches if they predate the erasure with this number, or are as old as its deadline allows. Errors: `Unavailable`.
+    #[boxed]
+    pub async fn clear_caches_if_due(&self, last_erasure: u64) -> Result<()> {
+        self.shared.clear_caches_if_due(last_erasure).await
+    }
+
     /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.
     #[boxed]
     pub async fn row_sum(&self, name: &NamespaceName) -> Result<(WalSeq, RowSum)> {

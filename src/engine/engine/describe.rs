@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 pub use crate::models::ModelState;
 use crate::namespace::Compaction;
+use crate::types::encryption::EncryptionKey;
 use crate::types::position::Positions;
 use crate::types::quota::Footprint;
 use crate::types::settings::Settings;
@@ -35,6 +36,8 @@ pub struct Description {
     pub seq: WalSeq,
     /// The positions in outside sources.
     pub positions: Arc<Positions>,
+    /// The customer's key under which the store encrypts it.
+    pub encryption_key: Option<EncryptionKey>,
 }
 
 /// Storage statistics of a namespace at one state.

@@ -40,7 +40,7 @@ pub use self::embeddings::{EmbeddingStatus, Embeddings};
 pub use self::metering::UsageMeter;
 pub use self::operations::{Operation, OperationOutcome, Operations, Report};
 pub use self::watch::Progress;
-pub use crate::background::{Census, Jobs, ModelLoading, UnflushedTail};
+pub use crate::background::{Census, Jobs, ModelLoading, RunOptions, RunReport, UnflushedTail};
 pub use crate::catalog::ReapReport;
 pub use crate::fleet_member::{Distribution, FleetMember, PinningStatus, Replication};
 pub use crate::format::backup::Backup;
@@ -48,11 +48,12 @@ pub use crate::format::iceberg::Float16Columns;
 pub use crate::history::backup::{BackupList, BackupReport, Backups};
 pub use crate::history::iceberg::{IcebergOptions, IcebergTable, UnsignedValues};
 pub use crate::history::{
-    Commits, CopyReport, History, Location, Merge, MergeReport, OnConflict, Undo, UndoReport,
-    Version, Versions,
+    Commits, CopyReport, Erase, ErasedNamespace, ErasureReport, History, Holder, HolderKind,
+    Location, Merge, MergeReport, OnConflict, Reach, ReachOf, Undo, UndoReport, Version, Versions,
 };
 pub use crate::lsm::tree_build::{LoadIndexing, TaskOutput, TreeTask};
 pub use crate::lsm::{LoadJob, Segment, Snapshot};
+pub use crate::maintain::erasure::{ErasureProgress, ErasureStage, ErasureWork};
 pub use crate::maintain::{CompactionReport, FlushOutcome, GcReport};
 pub use crate::namespace::{
     BackupOptions, Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey,
@@ -180,6 +181,11 @@ impl Engine {
         self.shared.options.format_level
     }
 
+    /// Checks that this node may write the format level that `subject` needs. Errors: `InvalidRequest`.
+    pub fn check_level(&self, subject: &str, needed: u16) -> Result<()> {
+        self.shared.options.check_level(subject, needed)
+    }
+
     /// The store.
     pub fn bucket(&self) -> &Arc<dyn Bucket> {
         &self.shared.bucket
@@ -260,6 +266,7 @@ impl Engine {
             settings: view.state.settings(),
             seq: view.seq,
             positions: Arc::clone(&view.state.positions),
+            encryption_key: view.state.encryption_key(),
         })
     }
 

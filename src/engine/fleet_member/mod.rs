@@ -157,7 +157,8 @@ impl FleetMember {
         }
     }
 
-    async fn delete_old_statuses(&self) -> Result<()> {
+    /// Deletes the stored statuses of operations that ended long ago. Errors: `Unavailable`.
+    pub async fn delete_old_statuses(&self) -> Result<()> {
         let now = self.shared.store_time_or_own().await?;
         for entry in self.shared.bucket.list(OPERATIONS, None, None).await? {
             if now.0 - entry.last_modified.0 > RETENTION_MS {

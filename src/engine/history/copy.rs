@@ -5,12 +5,13 @@ use std::sync::Arc;
 use super::source::{Capture, Source, Transfer, TransferRestarts};
 use crate::boxed;
 use crate::catalog::Catalog;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::{frame, path};
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::{Checkpoint, Entry, RestoreSource, State};
+use crate::lsm::{Checkpoint, Entry, RestoreSource, State, settings};
 use crate::maintain;
 use crate::namespace::{Namespace, NodeState, snapshot_in};
+use crate::types::encryption::Encryption;
 use crate::types::quota::Footprint;
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, WalSeq};
 
@@ -43,7 +44,7 @@ impl CopyReport {
     }
 }
 
-/// Creates `target` with copies of the source's files.
+/// Creates `target` with copies of the source's files, under `encryption` or else that of the source.
 ///
 /// Errors: `Conflict` if it exists; `NotFound` for the source; `Corrupted`, `Unavailable`, `OutcomeUnknown`. Cancel safe when run
 /// on its own task.
@@ -52,11 +53,16 @@ pub(crate) async fn copy_to_new(
     catalog: &Arc<Catalog>,
     target: &NamespaceName,
     source: &Source,
+    encryption: Option<&Encryption>,
 ) -> Result<CopyReport> {
     let shared = &catalog.shared;
     let vacancy = catalog.vacancy(target).await?;
     let capture = source.capture(shared).await?;
-    let fork = catalog.begin_fork(vacancy, None).await?;
+    let key = match encryption {
+        Some(encryption) => encryption.key().cloned(),
+        None => settings::encryption_key(&capture.checkpoint.config),
+    };
+    let fork = catalog.begin_fork(vacancy, None, key).await?;
     let preparation = async {
         let (checkpoint, copied_bytes) =
             copy_files(shared, source, capture, Destination::New(target, fork.id)).await?;
@@ -72,11 +78,23 @@ pub(crate) async fn copy_to_new(
 }
 
 /// Replaces the documents and the schema of a namespace with copies of the source's. Errors: as `copy_to_new` and `write`.
-pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Result<CopyReport> {
+pub(crate) async fn copy_over(
+    namespace: &Arc<Namespace>,
+    source: &Source,
+    erasure_limit: Option<WalSeq>,
+) -> Result<CopyReport> {
     let shared = &namespace.shared;
     shared.options.check_checkpoints()?;
     maintain::check_writable(namespace, &namespace.live_view().await?.state)?;
     let capture = source.capture(shared).await?;
+    if let Some(key) = settings::encryption_key(&capture.checkpoint.config)
+        && namespace.view().state.encryption_key().as_ref() != Some(&key)
+    {
+        return Err(Error::invalid(format!(
+            "the backup is encrypted under key `{}`, which namespace `{}` does not have: restore it to a new `target`",
+            key.name, namespace.name
+        )));
+    }
     let claim_commit = maintain::commit_with(namespace, |state, _| {
         maintain::check_writable(namespace, state)?;
         Ok(Some(Entry::Claim {
@@ -95,7 +113,8 @@ pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Re
             Destination::Existing(namespace, claim),
         )
         .await?;
-        let seq = maintain::restore(namespace, RestoreSource::Claim(claim), &checkpoint).await?;
+        let source = RestoreSource::Claim(claim);
+        let seq = maintain::restore(namespace, source, &checkpoint, erasure_limit).await?;
         Ok(CopyReport {
             seq,
             rows: checkpoint.rows(),
@@ -111,7 +130,11 @@ pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Re
 }
 
 /// Replaces the documents and the schema of a namespace with those of its snapshot. Errors: `NotFound`; as `write`.
-pub(crate) async fn restore_snapshot(namespace: &Arc<Namespace>, name: &str) -> Result<CopyReport> {
+pub(crate) async fn restore_snapshot(
+    namespace: &Arc<Namespace>,
+    name: &str,
+    includes_erased: bool,
+) -> Result<CopyReport> {
     namespace.shared.options.check_checkpoints()?;
     let snapshot = snapshot_in(&namespace.live_view().await?.state, &namespace.name, name)?;
     let checkpoint = Checkpoint::of(&namespace.snapshot_state(snapshot).await?, snapshot.seq);
@@ -123,6 +146,7 @@ pub(crate) async fn restore_snapshot(namespace: &Arc<Namespace>, name: &str) -> 
         namespace,
         RestoreSource::Snapshot(snapshot.manifest),
         &checkpoint,
+        (!includes_erased).then_some(snapshot.seq),
     )
     .await?;
     Ok(CopyReport {

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use super::iceberg::{self, IcebergOptions, IcebergTable};
-use super::{Access, CopyReport, Location, Merge, MergeReport, Source, Undo, UndoReport, Versions};
+use super::{
+    Access, CopyReport, Erase, ErasureReport, Location, Merge, MergeReport, Source, Undo,
+    UndoReport, Versions,
+};
 use crate::ThreadSafe;
 use crate::boxed;
 use crate::catalog::Catalog;
@@ -11,12 +14,13 @@ use crate::error::{Error, Result};
 use crate::lsm::Snapshot;
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::maintain;
-use crate::namespace::Namespace;
-use crate::namespace::NodeState;
+use crate::maintain::erasure::{ErasureProgress, check_unerased};
+use crate::namespace::{Namespace, NodeState, snapshot_in};
 use crate::query::request::Point;
 use crate::telemetry::metrics::HistoryOperation;
 use crate::types::NamespaceName;
 use crate::types::document::RawValue;
+use crate::types::encryption::Encryption;
 use crate::types::id::validate_name;
 
 /// The branches, snapshots and earlier states of namespaces.
@@ -24,6 +28,7 @@ use crate::types::id::validate_name;
 pub struct History {
     shared: Arc<NodeState>,
     catalog: Arc<Catalog>,
+    includes_erased: bool,
 }
 
 impl History {
@@ -31,6 +36,16 @@ impl History {
         Self {
             shared: Arc::clone(&catalog.shared),
             catalog: Arc::clone(catalog),
+            includes_erased: false,
+        }
+    }
+
+    /// Returns a handle whose restores and merges may, or may not, bring back erased documents.
+    #[must_use]
+    pub fn including_erased(&self, includes_erased: bool) -> Self {
+        Self {
+            includes_erased,
+            ..self.clone()
         }
     }
 
@@ -53,13 +68,19 @@ impl History {
         source: &NamespaceName,
         snapshot: Option<&str>,
     ) -> Result<CopyReport> {
-        let branch = |source| {
+        let branch = |source: Arc<Namespace>| {
             let (catalog, target, snapshot) = (
                 Arc::clone(&self.catalog),
                 target.clone(),
                 snapshot.map(str::to_owned),
             );
+            let includes_erased = self.includes_erased;
             async move {
+                if let Some(snapshot) = snapshot.as_deref().filter(|_| !includes_erased) {
+                    let state = Arc::clone(&source.live_view().await?.state);
+                    let seq = snapshot_in(&state, &source.name, snapshot)?.seq;
+                    check_unerased(&source, &state, seq)?;
+                }
                 Ok(CopyReport::for_new_namespace(
                     &*catalog
                         .branch(&target, &source, snapshot.as_deref())
@@ -79,9 +100,22 @@ impl History {
         source: &NamespaceName,
         location: &Location,
     ) -> Result<CopyReport> {
+        self.copy_with(target, source, location, None).await
+    }
+
+    /// Like `copy`, under `encryption` instead of that of the source.
+    #[boxed]
+    pub async fn copy_with(
+        &self,
+        target: &NamespaceName,
+        source: &NamespaceName,
+        location: &Location,
+        encryption: Option<&Encryption>,
+    ) -> Result<CopyReport> {
         let copy = |source| {
             let (catalog, target) = (Arc::clone(&self.catalog), target.clone());
-            async move { super::copy_to_new(&catalog, &target, &source).await }
+            let encryption = encryption.cloned();
+            async move { super::copy_to_new(&catalog, &target, &source, encryption.as_ref()).await }
         };
         let report = async {
             match location.url(&self.shared.options.remote)? {
@@ -171,8 +205,8 @@ impl History {
     ) -> Result<CopyReport> {
         validate_name("snapshot", snapshot)?;
         let restore_in_place = |namespace| {
-            let snapshot = snapshot.to_owned();
-            async move { super::restore_snapshot(&namespace, &snapshot).await }
+            let (snapshot, includes_erased) = (snapshot.to_owned(), self.includes_erased);
+            async move { super::restore_snapshot(&namespace, &snapshot, includes_erased).await }
         };
         let report = match target.filter(|target| *target != name) {
             Some(target) => self.branch_at(target, name, Some(snapshot)).await,
@@ -194,8 +228,9 @@ impl History {
             let branch = self.catalog.open_live(&request.from).await?;
             let merge = |source: Arc<Namespace>| {
                 let (branch, request) = (Arc::clone(&branch), request.clone());
+                let includes_erased = self.includes_erased;
                 async move {
-                    let run = || super::merge(&source, &branch, &request);
+                    let run = || super::merge(&source, &branch, &request, includes_erased);
                     let report = source.shared.with_memory_indexes(run).await;
                     report.inspect_err(|error| {
                         maintain::consider_repair(&source, error);
@@ -225,6 +260,38 @@ impl History {
             HistoryOperation::Undo,
             self.catalog.with_namespace(name, undo).await,
         )
+    }
+
+    /// Checks the format level, the namespace and the filter of an erasure. Errors: `InvalidRequest`, `NotFound`, `Unavailable`.
+    #[boxed]
+    pub async fn check_erasure(&self, name: &NamespaceName, request: &Erase) -> Result<()> {
+        self.shared
+            .options
+            .check_level("erasure", crate::lsm::erasure::LEVEL)?;
+        let view = |namespace: Arc<Namespace>| async move { namespace.live_view().await };
+        let view = self.catalog.with_namespace(name, view).await?;
+        crate::filter::bind(&request.filter, &view.schema).map(drop)
+    }
+
+    /// Deletes documents, and removes them and all other deleted values from the files and the history of a namespace.
+    ///
+    /// Errors: `InvalidRequest`; as `write` and `compact`. Repeating an erasure that failed completes it.
+    #[boxed]
+    pub async fn erase(
+        &self,
+        name: &NamespaceName,
+        request: &Erase,
+        progress: &Arc<ErasureProgress>,
+    ) -> Result<ErasureReport> {
+        let erase = |namespace: Arc<Namespace>| {
+            let request = Erase {
+                author: self.author(request.author.as_ref()),
+                ..request.clone()
+            };
+            let (catalog, progress) = (Arc::clone(&self.catalog), Arc::clone(progress));
+            async move { super::erase(&catalog, &namespace, &request, &progress).await }
+        };
+        self.catalog.with_namespace(name, erase).await
     }
 
     /// Lists the last `limit` writes of a document. Reads the log from `since_point`, or all of it.

@@ -16,7 +16,10 @@ use super::{
     reserve_memory,
 };
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::lsm::State;
+use crate::lsm::erasure::ErasureMark;
 use crate::maintain;
+use crate::maintain::erasure::erased_documents_error;
 use crate::namespace::{Namespace, View};
 use crate::read::{self, Documents};
 use crate::rows::derived::DerivedVectors;
@@ -68,11 +71,25 @@ pub struct MergeReport {
     pub conflicts: Vec<DocId>,
 }
 
+/// A request, and the last erasure in the source when it began.
+struct MergeRun<'a> {
+    request: &'a Merge,
+    erasure: Option<ErasureMark>,
+}
+
+impl std::ops::Deref for MergeRun<'_> {
+    type Target = Merge;
+
+    fn deref(&self) -> &Merge {
+        self.request
+    }
+}
+
 /// A pass over the changes of a branch.
 struct MergePass<'a> {
     source: &'a Arc<Namespace>,
     branch: &'a Arc<Namespace>,
-    request: &'a Merge,
+    request: &'a MergeRun<'a>,
     bases: Bases,
     /// The views of the base and of unfinished merges, then the state to merge.
     states: Vec<Arc<View>>,
@@ -90,10 +107,18 @@ pub(crate) async fn merge(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
     request: &Merge,
+    includes_erased: bool,
 ) -> Result<MergeReport> {
     let (ours, newest_view) = (source.live_view().await?, branch.live_view().await?);
     Bases::from_state(source, branch, &newest_view.state)?;
     maintain::check_writable(source, &ours.state)?;
+    if !includes_erased && !request.dry_run {
+        check_erasures(&ours.state, branch, &newest_view.state)?;
+    }
+    let request = &MergeRun {
+        request,
+        erasure: ours.state.erasure_mark(),
+    };
     let _memory = reserve_memory(source).await?;
     let (report, unfinished_head) = check(source, branch, request).await?;
     if request.dry_run {
@@ -103,11 +128,26 @@ pub(crate) async fn merge(
     commit(source, branch, request, unfinished_head).await
 }
 
+/// Checks that the source has erased nothing that the branch may still have.
+fn check_erasures(source: &State, branch: &Namespace, branch_state: &State) -> Result<()> {
+    let branch_erased_at = branch_state.erasure_mark().map(|mark| mark.at);
+    match source.erasure_mark() {
+        Some(mark) if branch_state.created_at <= mark.at && branch_erased_at != Some(mark.at) => {
+            Err(erased_documents_error(&format!(
+                "documents of the source were erased at {}, but not in branch `{}`",
+                mark.at.to_rfc3339(),
+                branch.name
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Compares the newest state of the branch without writing. Also returns the head of an unfinished merge of the same documents.
 async fn check(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
-    request: &Merge,
+    request: &MergeRun<'_>,
 ) -> Result<(MergeReport, Option<MergeHead>)> {
     let mut newest_view = branch.live_view().await?;
     for _ in 0..COMMIT_ATTEMPTS_MAX {
@@ -145,7 +185,7 @@ async fn check(
 async fn commit(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
-    request: &Merge,
+    request: &MergeRun<'_>,
     unfinished_head: Option<MergeHead>,
 ) -> Result<MergeReport> {
     let (head, is_resumed) = bases::take_head(branch, unfinished_head).await?;
@@ -210,7 +250,7 @@ impl<'a> MergePass<'a> {
     async fn new(
         source: &'a Arc<Namespace>,
         branch: &'a Arc<Namespace>,
-        request: &'a Merge,
+        request: &'a MergeRun<'a>,
         bases: Bases,
         newest_view: &Arc<View>,
     ) -> Result<Self> {
@@ -312,6 +352,9 @@ impl<'a> MergePass<'a> {
         for _ in 0..COMMIT_ATTEMPTS_MAX {
             let view = self.source.live_view().await?;
             if self.should_write {
+                if view.state.erasure_mark() != self.request.erasure {
+                    return Err(maintain::contended_error(self.source));
+                }
                 let newest_view = self.branch.live_view().await?;
                 self.bases.confirm(self.branch, &newest_view.state)?;
             }

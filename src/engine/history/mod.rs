@@ -1,10 +1,11 @@
-//! Operations on a namespace's history: copies, restores, backups, merges of branches, undos, the versions of a document, Iceberg tables.
+//! Operations on a namespace's history: copies, restores, backups, merges of branches, undos, erasures, versions, Iceberg tables.
 //!
 //! Owns: other buckets, and reading the log for its writes. Must not know: HTTP, query execution. Read `handle.rs` first, then `copy.rs` and
 //! `backup/`; `merge.rs` and `undo.rs` each name their own parts.
 
 pub(crate) mod backup;
 mod copy;
+mod erase;
 mod fold;
 mod handle;
 pub(crate) mod iceberg;
@@ -22,6 +23,8 @@ use std::sync::Arc;
 
 pub use self::copy::CopyReport;
 pub(crate) use self::copy::{copy_over, copy_to_new, restore_snapshot};
+pub(crate) use self::erase::erase;
+pub use self::erase::{Erase, ErasedNamespace, ErasureReport, Holder, HolderKind, Reach, ReachOf};
 pub use self::handle::History;
 pub(crate) use self::merge::merge;
 pub use self::merge::{Merge, MergeReport, OnConflict};

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::maintain;
-use crate::namespace::{Namespace, View};
+use crate::namespace::{Namespace, View, not_retained};
 use crate::query::request::Point;
 use crate::read;
 use crate::rows::derived::DerivedVectors;
@@ -263,6 +263,9 @@ impl UndoRun<'_> {
                         None => fold.add_write(header.seq, key, edit.fields, &schema, &derived),
                     }
                 }
+            }
+            if scope.start.seq < view.state.history_seq() {
+                return Err(not_retained(&namespace.name, scope.start.seq, view.seq));
             }
             if view.schema != schema || replay.conversions != scope.conversions {
                 return Ok(false);

@@ -136,6 +136,44 @@ pub(super) fn expired_compaction_claims(namespace: &Namespace, state: &State) ->
     expired_seqs
 }
 
+/// Aborts the claims of merges and builds whose entries are far older than their work can take. A process that lives for less
+/// than a claim's timeout would never see it expire.
+pub(super) async fn abort_old_claims(namespace: &Arc<Namespace>, state: &State) -> Result<()> {
+    for (claim, kind) in &state.claims {
+        let work_ms = match kind {
+            ClaimKind::Flush | ClaimKind::Write => continue,
+            ClaimKind::IndexBuild => 0,
+            ClaimKind::Compact => {
+                let inputs = state.merging.get(claim).into_iter().flatten();
+                let inputs = inputs.filter_map(|id| state.segment(*id));
+                inputs.map(|segment| segment.live_bytes()).sum::<u64>() / COMPACTION_BYTES_PER_MS
+            }
+        };
+        let timeout_ms = (namespace
+            .shared
+            .options
+            .claim_patience_ms
+            .saturating_add(work_ms))
+        .saturating_mul(1 << TIMEOUT_DOUBLINGS_MAX);
+        let expired_at = namespace
+            .shared
+            .clock
+            .now()
+            .0
+            .saturating_sub_unsigned(timeout_ms);
+        let entry = namespace
+            .wal
+            .last_slot(state, |header| header.seq <= *claim);
+        if entry
+            .await?
+            .is_none_or(|header| header.written_at.0 < expired_at)
+        {
+            abort_claim(namespace, *kind, *claim).await;
+        }
+    }
+    Ok(())
+}
+
 /// Records a revocation of other nodes' claims.
 pub(super) fn record_revocation(namespace: &Namespace, kind: ClaimKind, state: &State) {
     let mut claims = claim_tracker(namespace, kind).lock();

@@ -19,7 +19,8 @@ pub(crate) async fn clusters_to_share(
     rows: u64,
 ) -> SharedClusters {
     let mut shared = SharedClusters::new();
-    let Ok(vectors) = u32::try_from(rows) else {
+    // Under erasure, a vector must leave with its own segment.
+    let (Ok(vectors), None) = (u32::try_from(rows), view.state.erasure) else {
         return shared;
     };
     let segments = view.state.segments.iter();

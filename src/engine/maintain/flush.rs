@@ -19,7 +19,7 @@ use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::Entry;
 use crate::lsm::entry::ClaimKind;
-use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, Flusher, Namespace, View};
+use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, Flusher, Log, Namespace, View};
 use crate::runtime::FailPoint;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::StoreKind;
@@ -51,17 +51,14 @@ pub enum FlushOutcome {
 
 /// Starts a flush if the tail is large enough, and otherwise schedules one by its age or for a pause.
 pub(super) fn consider_flush(namespace: &Arc<Namespace>, view: &View) {
-    if view.seq == view.state.flushed_seq || namespace.shared.shutdown.is_triggered() {
+    let shared = &namespace.shared;
+    if view.seq == view.state.flushed_seq
+        || shared.shutdown.is_triggered()
+        || !shared.works_in_background()
+    {
         return;
     }
-    let options = &namespace.shared.options;
-    let slots = view.seq.0.saturating_sub(view.state.flushed_seq.0);
-    let slots_max = match (options.flush_slots, namespace.shared.bucket.kind()) {
-        (0, StoreKind::Http) => limits::FLUSH_SLOTS_HTTP,
-        (0, StoreKind::Local | StoreKind::Memory) => limits::FLUSH_SLOTS_LOCAL,
-        (slots, _) => slots,
-    };
-    if view.tail.memory_bytes >= options.flush_bytes || slots >= slots_max {
+    if is_tail_full(namespace, view) {
         flush_soon(namespace);
     } else if view.tail.is_touched() {
         flush_by_age(namespace);
@@ -69,6 +66,18 @@ pub(super) fn consider_flush(namespace: &Arc<Namespace>, view: &View) {
             flush_at_pause(namespace);
         }
     }
+}
+
+/// Whether the size of a tail, or the number of its commits, makes a flush due.
+pub(crate) fn is_tail_full(namespace: &Namespace, view: &View) -> bool {
+    let options = &namespace.shared.options;
+    let slots = view.seq.0.saturating_sub(view.state.flushed_seq.0);
+    let slots_max = match (options.flush_slots, namespace.shared.bucket.kind()) {
+        (0, StoreKind::Http) => limits::FLUSH_SLOTS_HTTP,
+        (0, StoreKind::Local | StoreKind::Memory) => limits::FLUSH_SLOTS_LOCAL,
+        (slots, _) => slots,
+    };
+    view.tail.memory_bytes >= options.flush_bytes || slots >= slots_max
 }
 
 fn has_large_tail(namespace: &Namespace, view: &View) -> bool {
@@ -188,6 +197,9 @@ fn flush_after(
     after_ms: u64,
     pending_flag: fn(&Flusher) -> &AtomicBool,
 ) {
+    if !namespace.shared.works_in_background() {
+        return;
+    }
     let handle = Arc::downgrade(namespace);
     let shutdown = namespace.shared.shutdown.clone();
     namespace.shared.tasks.spawn(async move {
@@ -264,14 +276,24 @@ pub(crate) async fn flush_and_hold(
     Ok((flush_once(namespace).await?, flush_guard))
 }
 
+/// Flushes until all entries up to `seq` are flushed, even those without rows. Errors and cancel safety: as `flush`.
+pub(super) async fn flush_through(namespace: &Arc<Namespace>, seq: WalSeq) -> Result<()> {
+    let _running = namespace.flusher.run_lock.lock().await;
+    let flush_result = flush_all(namespace, &|log| log.state.flushed_seq >= seq).await;
+    (flush_result.map(drop)).inspect_err(|error| consider_repair(namespace, error))
+}
+
 async fn flush_once(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
-    let flush_result = flush_all(namespace).await;
+    let flush_result = flush_all(namespace, &|log| !log.tail.is_touched()).await;
     // Resolving deletions needs the ids in each segment's index file.
     flush_result.inspect_err(|error| consider_repair(namespace, error))
 }
 
 #[boxed]
-async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
+async fn flush_all(
+    namespace: &Arc<Namespace>,
+    is_done: &(dyn Fn(&Log) -> bool + Sync),
+) -> Result<FlushOutcome> {
     let shared = &namespace.shared;
     let began_ms = shared.clock.monotonic_ms();
     let max_polls = 2 * CLAIM_TIMEOUT_MS_MAX / CLAIM_POLL_MS;
@@ -279,7 +301,7 @@ async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
     let view = namespace.view();
     namespace.changed_segments(&view, view.seq).await?;
     for _ in 0..max_polls {
-        match acquire_claim(namespace, ClaimKind::Flush, |log| !log.tail.is_touched()).await? {
+        match acquire_claim(namespace, ClaimKind::Flush, is_done).await? {
             ClaimOutcome::Nothing(seq) => return Ok(FlushOutcome::Nothing(seq)),
             ClaimOutcome::Busy => sleep_ms(CLAIM_POLL_MS).await,
             ClaimOutcome::Ours(claim, view) => {

@@ -121,7 +121,7 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
 /// Builds all missing and corrupt index files sequentially.
 ///
 /// Errors: the first corruption, once the other segments are done; any other error immediately. No documents are lost.
-async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
+pub(super) async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
     let mut tried_segments: BTreeSet<SegmentId> = BTreeSet::new();
     let (mut newest, mut damage) = (None, None);
     if namespace.builder.suspects.has_any() {

@@ -13,7 +13,7 @@ pub(super) fn spawn_job(
     job: fn(&Namespace) -> &BackgroundJob,
     step: for<'a> fn(&'a Arc<Namespace>) -> BoxFuture<'a, bool>,
 ) {
-    if !job(namespace).begin() {
+    if !namespace.shared.works_in_background() || !job(namespace).begin() {
         return;
     }
     let shared = &namespace.shared;

@@ -1,4 +1,4 @@
-//! Maintenance of a namespace: flushes, merges, index builds, snapshots, log truncation and garbage collection.
+//! Maintenance of a namespace: flushes, merges, index builds, snapshots, log truncation, garbage collection and erasure.
 //!
 //! Owns: when background work starts, its claims and its commits. Must not know: names, queries, write requests.
 //! Read `after_commit` first, then `flush.rs` and `claims.rs`.
@@ -9,6 +9,8 @@ mod collect;
 mod commit;
 mod compact;
 mod delete;
+mod due_work;
+pub(crate) mod erasure;
 mod flush;
 mod holders;
 mod index_build;
@@ -43,9 +45,11 @@ pub(crate) use self::commit::{append_plain, commit_in_lifecycle, commit_notes, c
 pub use self::compact::CompactionReport;
 pub(crate) use self::compact::{CompactionPause, compact, pause_compactions, rewrite};
 pub(crate) use self::delete::delete_objects;
+pub(crate) use self::due_work::merge_and_index;
 pub use self::flush::FlushOutcome;
 pub(crate) use self::flush::{
     flush, flush_and_hold, flush_at_exit, flush_for_status_poll, flush_soon, flush_unless_running,
+    is_tail_full,
 };
 pub(crate) use self::holders::{change_snapshots, contended_error};
 pub(crate) use self::manifests::{create_manifest, list_manifests, put_manifest};
@@ -53,7 +57,9 @@ pub(crate) use self::snapshot::{
     check_writable, checkpoint, create_snapshot, delete_snapshot, restore,
 };
 pub(crate) use self::suspects::{consider_repair, rebuild_if_corrupt};
-pub(crate) use self::truncate::{clean_log, delete_blocks_below, finish_log_cleanup, log_grace_ms};
+pub(crate) use self::truncate::{
+    clean_log, delete_blocks_below, erase_slots_below, finish_log_cleanup, log_grace_ms,
+};
 pub(crate) use self::upload::{
     describe_segment, seal_tail, store_bitmap, store_deletions, upload_segment,
 };

@@ -9,6 +9,7 @@ use futures::stream::{self, StreamExt};
 
 use super::collect::consider_collection;
 use super::commit::{commit_notes, commit_with};
+use super::erasure::check_unerased;
 use super::flush::flush;
 use super::holders::{change_snapshots, contended_error};
 use super::manifests::{create_manifest, delete_manifests, put_manifest};
@@ -171,11 +172,13 @@ pub(crate) fn check_writable(namespace: &Namespace, state: &State) -> Result<()>
 
 /// Replaces all documents and the schema in one commit, and returns its position.
 ///
-/// Errors: as `check_writable` and `commit_with`; `Unavailable` if `source` no longer holds the objects.
+/// Errors: as `check_writable` and `commit_with`; `Unavailable` if `source` no longer holds the objects; `Conflict` if documents
+/// were erased after `erasure_limit`.
 pub(crate) async fn restore(
     namespace: &Arc<Namespace>,
     source: RestoreSource,
     checkpoint: &Checkpoint,
+    erasure_limit: Option<WalSeq>,
 ) -> Result<WalSeq> {
     // A later merge of a branch must tell the attributes that this takes away from dropped ones.
     check_writable(namespace, &namespace.live_view().await?.state)?;
@@ -185,6 +188,7 @@ pub(crate) async fn restore(
     .await?;
     let commit_result = commit_with(namespace, |state, batch| {
         check_writable(namespace, state)?;
+        erasure_limit.map_or(Ok(()), |seq| check_unerased(namespace, state, seq))?;
         let checkpoint = checkpoint.clone();
         Ok(state.can_restore(source).then_some(Entry::Restore {
             batch,

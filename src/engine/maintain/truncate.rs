@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::commit::append_plain;
 use super::manifests::{
@@ -11,7 +12,7 @@ use super::manifests::{
 };
 use crate::boxed;
 use crate::error::{Error, Result};
-use crate::format::path;
+use crate::format::{path, wal as codec};
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
 use crate::manifest;
@@ -29,6 +30,8 @@ const AZURE_LOG_GRACE_MS: i64 = 30 * LOG_GRACE_MS;
 const FLOOR_MARKERS_MAX: i64 = 60;
 /// Manifests released per truncation if no block is. An entry for each would cost more than it saves.
 const RELEASED_MANIFESTS_MIN: usize = 8;
+/// Slots emptied at once.
+const ERASE_CONCURRENCY: usize = 16;
 
 /// Truncates the log as far as retained manifests allow and deletes obsolete objects. Failures are only logged: the
 /// next flush retries.
@@ -81,7 +84,8 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
     };
     let (newest, second) = (newest.seq, second.seq);
     let (mut retained_seqs, covers_start) = retained_manifests(namespace, &manifests).await?;
-    let first_block = first_block_within_limit(namespace).await?;
+    let first_unerased_block = namespace.view().state.first_unerased_block();
+    let first_block = first_unerased_block.max(first_block_within_limit(namespace).await?);
     // No manifest precedes the earliest retained states, so they are replayed from the first slot.
     if covers_start && first_block == 0 && namespace.view().state.floor == 0 {
         return Ok(());
@@ -157,7 +161,11 @@ async fn append_truncation(
 ) -> Result<u64> {
     let mut guard = namespace.lock_log().await;
     let log = guard.get_live().await?;
-    let (state, keep_blocks) = (Arc::clone(&log.state), namespace.shared.options.keep_blocks);
+    let state = Arc::clone(&log.state);
+    let n_unerased_blocks = (state.blocks.last()).map_or(0, |block| {
+        (block.number + 1).saturating_sub(state.first_unerased_block())
+    });
+    let keep_blocks = namespace.shared.options.keep_blocks.min(n_unerased_blocks);
     let floor = truncate::floor_below(protected_states, &state, keep_blocks);
     let floor = floor.filter(|floor| *floor >= state.floor);
     let n_released = obsolete_seqs
@@ -235,6 +243,35 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
         bucket.delete(key).await?;
     }
     Ok(safe_floor)
+}
+
+/// Empties the slots below a truncated block that a remote store must keep for the grace period, and returns their number.
+///
+/// Each stays occupied, so that no stalled writer takes it. Readers know it for a truncated one.
+pub(crate) async fn erase_slots_below(
+    shared: &NodeState,
+    id: NamespaceId,
+    floor: u64,
+) -> Result<u64> {
+    let erased_slot = Bytes::from(codec::erased_slot());
+    let listing = shared
+        .bucket
+        .list(&path::wal_prefix(id), None, None)
+        .await?;
+    let is_due = |object: &ListEntry| {
+        object.size_bytes != erased_slot.len() as u64
+            && path::parse_slot(id, &object.key).is_ok_and(|slot| slot.block < floor)
+    };
+    let due_slots: Vec<ListEntry> = listing.into_iter().filter(is_due).collect();
+    let n_slots = due_slots.len() as u64;
+    let erase = |slot: ListEntry| {
+        let bytes = erased_slot.clone();
+        async move { shared.bucket.put(&slot.key, bytes).await }
+    };
+    let writes = stream::iter(due_slots).map(erase);
+    let writes = writes.buffer_unordered(ERASE_CONCURRENCY);
+    writes.try_collect::<()>().await?;
+    Ok(n_slots)
 }
 
 /// The grace period of truncated slots on an HTTP store.

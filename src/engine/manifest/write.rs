@@ -1,5 +1,7 @@
 //! Writing the manifest of a state.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::error::{Error, Result};
@@ -7,6 +9,7 @@ use crate::format::record::{self, Hint};
 use crate::format::{manifest as codec, path};
 use crate::lsm::State;
 use crate::runtime::{FailPoint, failpoint};
+use crate::store::encryption::with_key;
 use crate::store::{Bucket, Ownership, create_once};
 use crate::types::{NamespaceId, NamespaceName};
 
@@ -86,6 +89,8 @@ pub async fn put_hint(
         state: state.clone(),
     };
     let hint = Bytes::from(record::encode(&hint));
-    bucket.put(&path::name_hint(name), hint).await?;
+    // Its key does not tell which incarnation it belongs to.
+    let key = state.encryption_key().map(Arc::new);
+    with_key(key, bucket.put(&path::name_hint(name), hint)).await?;
     Ok(())
 }

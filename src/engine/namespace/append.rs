@@ -53,6 +53,9 @@ impl LogGuard<'_> {
         if self.await_turn().await? {
             return Ok((AppendAttempt::Again, due_work));
         }
+        // Other entries add no rows, so a hint for them would only cost a visit.
+        let needs_hint =
+            matches!(entry, Entry::Write(_)) && !namespace.shared.works_in_background();
         let mut log = self.take().await?;
         let began_us = namespace.shared.clock.monotonic_us();
         let (from_seq, anchor) = (log.state.seq.next(), log.state.anchor());
@@ -118,6 +121,9 @@ impl LogGuard<'_> {
                 return Err(error);
             }
         };
+        if needs_hint {
+            namespace.shared.publish_dirty_notes().await;
+        }
         Ok((attempt, due_work))
     }
 

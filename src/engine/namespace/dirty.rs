@@ -1,19 +1,66 @@
 //! Tracking of unflushed rows.
 //!
 //! Commits note the namespaces in which they leave unflushed rows. The finder (`src/engine/background/`) publishes these notes as
-//! dirty hints.
+//! dirty hints. A node that scales to zero has no finder, and publishes them before it answers.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::dirty_notes::{DirtyNote, NO_UNFLUSHED_ROWS};
 use super::handle::Namespace;
+use super::node::NodeState;
 use super::view::View;
+use crate::boxed;
+use crate::error::Result;
+use crate::format::dirty::{self, DirtyHint, DirtyNamespace};
+use crate::format::path::{self, DirtyKey};
 use crate::lsm::state::Lifecycle;
-use crate::types::WalSeq;
+use crate::types::{NamespaceId, NamespaceName, WalSeq, limits};
+
+const HOUR_MS: i64 = 60 * 60 * 1_000;
 
 /// Returns the view's flushed seq if it has unflushed rows.
 pub(crate) fn flushed_seq_if_dirty(view: &View) -> Option<WalSeq> {
     (view.state.life == Lifecycle::Live && view.tail.is_touched()).then_some(view.state.flushed_seq)
+}
+
+impl NodeState {
+    /// Publishes the notes now. Those that fail wait for the next commit, or for a sweep.
+    #[boxed]
+    pub(super) async fn publish_dirty_notes(&self) {
+        let notes = self.work_signals.dirty.take();
+        let names = notes.iter().map(|(id, note)| (*id, note.name.clone()));
+        if let Err(error) = self.put_dirty_hints(names.collect()).await {
+            tracing::warn!(error = %error.chain(), "failed to write dirty hint");
+            for (id, note) in notes {
+                self.work_signals.dirty.add(id, note);
+            }
+        }
+    }
+
+    /// Writes hints that name these namespaces. Errors: `Unavailable`.
+    pub(crate) async fn put_dirty_hints(
+        &self,
+        names: BTreeMap<NamespaceId, NamespaceName>,
+    ) -> Result<()> {
+        let namespaces = names.into_iter().map(|(namespace, name)| DirtyNamespace {
+            namespace,
+            name,
+            waited_ms: 0,
+        });
+        for namespaces in Vec::from_iter(namespaces).chunks(limits::DIRTY_NAMESPACES_MAX) {
+            let key = path::dirty(DirtyKey {
+                hour: u64::try_from(self.clock.now().0 / HOUR_MS).unwrap_or(0),
+                node: self.entropy.next_u128(),
+                n: 0,
+            });
+            let namespaces = namespaces.to_vec();
+            let bytes = dirty::encode(&DirtyHint { namespaces });
+            self.bucket.put(&key, bytes.into()).await?;
+            self.metrics.finder.hints_put_total.inc();
+        }
+        Ok(())
+    }
 }
 
 impl Namespace {

@@ -33,6 +33,7 @@ type ProbeRound = Shared<BoxFuture<'static, ProbeResult>>;
 impl Namespace {
     /// Returns a view that satisfies `consistency`.
     pub(crate) async fn view_at(self: &Arc<Self>, consistency: Consistency) -> Result<Arc<View>> {
+        self.check_key().await?;
         match consistency {
             Consistency::Strong => self.current_view().await,
             Consistency::Eventual {
@@ -76,6 +77,7 @@ impl Namespace {
 
     /// Returns a view that includes every write acknowledged before this call. Cancel safe: other waiters continue.
     pub(crate) async fn current_view(self: &Arc<Self>) -> Result<Arc<View>> {
+        self.check_key().await?;
         let span = Span::child("log.check");
         let is_local = self.shared.bucket.kind() == StoreKind::Local;
         let round = self.next_round(is_local.then(|| thread::current().id()));

@@ -62,6 +62,8 @@ pub(crate) struct Namespace {
     /// Time the view was last proven current, in monotonic milliseconds.
     proven_at_ms: AtomicU64,
     used_at_ms: AtomicU64,
+    /// Time the store last decrypted the namespace, in milliseconds since 1970. `None` without a customer's key.
+    pub(super) key_proven_at_ms: Option<AtomicU64>,
 }
 
 impl Namespace {
@@ -74,7 +76,11 @@ impl Namespace {
         began_ms: u64,
     ) -> Arc<Self> {
         let now = shared.clock.monotonic_ms();
+        let key = log.state.encryption_key();
+        shared.keys.note(wal.id(), key.as_ref());
+        shared.keys.note_files(&log.state);
         let namespace = Arc::new(Self {
+            key_proven_at_ms: key.map(|_| AtomicU64::new(shared.clock.now().0.unsigned_abs())),
             view: ArcSwap::from_pointee(View::from_log(&log, None, &shared.index_storage())),
             log: AsyncMutex::new(Some(log)),
             queue: CommitQueue::default(),
@@ -162,6 +168,7 @@ impl Namespace {
         self.track_dirty_age(&view);
         self.report_backfills(&view);
         if previous_view.state.segments != view.state.segments {
+            self.shared.keys.note_files(&view.state);
             self.update_debt(&view);
             previous_view.evict_codes_superseded_in(&view.state);
         }

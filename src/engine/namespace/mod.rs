@@ -31,6 +31,7 @@ mod prefetch;
 mod probe_rounds;
 mod queue;
 mod results;
+mod revocation;
 mod sharing;
 mod sizes;
 mod speculate;

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::config::{ModelSettings, ServerSettings};
+use crate::config::{EncryptionSettings, ModelSettings, ServerSettings};
 use crate::error::{Error, Result};
 use crate::format::frame::NEWEST_LEVEL;
+use crate::lsm::erasure_rules::Deadline;
 use crate::lsm::vector_policy::IndexSizes;
 use crate::lsm::{Link, Policy, Rotation, checkpoint, vector_index};
 use crate::models::ModelEndpoint;
@@ -45,6 +46,12 @@ pub struct EngineOptions {
     pub history_ms: u64,
     /// Size of a log above which its history ends early, bytes; 0 for no limit.
     pub max_log_bytes: u64,
+    /// The time by which deleted and replaced values are gone, if there is one.
+    pub erasure_deadline: Option<Deadline>,
+    /// Whether the process may be frozen between requests, so that no work may outlast one.
+    pub scales_to_zero: bool,
+    /// Customer-managed keys.
+    pub encryption: EncryptionSettings,
     /// Initial timeout of another node's claim, in milliseconds on this node's clock. Too short a timeout only wastes that
     /// node's work.
     pub claim_patience_ms: u64,
@@ -125,15 +132,20 @@ impl EngineOptions {
         }
     }
 
-    /// Checks that this node may bring data of the `needed` format level into its store.
-    pub(crate) fn check_copy(&self, needed: u16) -> Result<()> {
+    /// Checks that this node may write what `subject` needs.
+    pub(crate) fn check_level(&self, subject: &str, needed: u16) -> Result<()> {
         let level = self.format_level;
         if needed <= level {
             return Ok(());
         }
         Err(Error::invalid(format!(
-            "the source needs `wal.format_level` {needed}, found {level}: raise it once all servers on this store are upgraded"
+            "{subject} needs `wal.format_level` {needed}, found {level}: raise it once all servers on this store are upgraded"
         )))
+    }
+
+    /// Checks that this node may bring data of the `needed` format level into its store.
+    pub(crate) fn check_copy(&self, needed: u16) -> Result<()> {
+        self.check_level("the source", needed)
     }
 
     /// The sizes of the vector indexes that this node builds; `None` if its format level has none.
@@ -324,6 +336,9 @@ impl Default for EngineOptions {
             keep_blocks: limits::KEEP_BLOCKS,
             history_ms: limits::HISTORY_MS,
             max_log_bytes: 0,
+            erasure_deadline: None,
+            scales_to_zero: false,
+            encryption: EncryptionSettings::default(),
             claim_patience_ms: limits::CLAIM_PATIENCE_MS,
             compaction: Compaction::default(),
             vector_index: VectorIndexOptions::default(),

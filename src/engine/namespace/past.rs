@@ -105,7 +105,9 @@ impl Namespace {
             .iter()
             .rev()
             .filter_map(|object| path::parse_manifest(self.id(), &object.key).ok());
-        Ok(seqs.filter(|seq| state.retains(*seq)).collect())
+        Ok(seqs
+            .filter(|seq| state.retains(*seq) && *seq >= state.history_seq())
+            .collect())
     }
 
     /// Adds the oldest retained position to an error, if it can be found.
@@ -123,6 +125,7 @@ impl Namespace {
         if let Some(state) =
             manifest::load_at(&*self.shared.bucket, self.id(), snapshot.manifest).await?
         {
+            self.shared.keys.note_files(&state);
             return Ok(State {
                 seq: snapshot.seq,
                 ..state
@@ -181,6 +184,11 @@ impl Namespace {
             .snapshots
             .values()
             .find(|snapshot| snapshot.seq == seq);
+        // This node's cache, or the log for a moment, may still hold what was erased.
+        if snapshot.is_none() && seq < newest_view.state.history_seq() {
+            let error = not_retained(&self.name, seq, newest_view.seq);
+            return Err(self.with_oldest_position(error, &newest_view.state).await);
+        }
         // A view that was replayed to a snapshot's position may use older segments, which the snapshot does not hold.
         let is_held = |view: &Arc<View>| {
             snapshot.is_none_or(|snapshot| {
@@ -240,6 +248,7 @@ impl Namespace {
     /// Builds and caches the view of a historical log.
     fn past_view(&self, log: &Log, newest_view: &View) -> Arc<View> {
         self.shared.metrics.query.past_states_total.inc();
+        self.shared.keys.note_files(&log.state);
         let view = Arc::new(View::from_log(
             log,
             Some(newest_view),

@@ -155,8 +155,15 @@ impl ResultCache {
 
     /// Evicts the responses of a namespace.
     pub(crate) fn evict(&self, namespace: NamespaceId) {
-        self.entries
-            .remove_below(&format!("{namespace}/"), |_| false);
+        self.remove_below(&format!("{namespace}/"));
+    }
+
+    pub(super) fn clear(&self) {
+        self.remove_below("");
+    }
+
+    fn remove_below(&self, prefix: &str) {
+        self.entries.remove_below(prefix, |_| false);
         self.metrics
             .result_bytes
             .set(self.entries.used_bytes() as i64);

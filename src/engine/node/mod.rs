@@ -74,13 +74,16 @@ impl Node {
         })
     }
 
-    /// Starts the background loop and the removal of files left by crashes.
+    /// Starts the background loop and the removal of files left by crashes, unless the process scales to zero.
     pub fn start_background(&mut self, settings: &Settings) {
         self.start_background_with(settings, ModelLoading::AtStart);
     }
 
     /// Like [`start_background`](Self::start_background), with a choice of when local models are loaded.
     pub fn start_background_with(&mut self, settings: &Settings, loading: ModelLoading) {
+        if settings.server.scale_to_zero {
+            return;
+        }
         let options = background_options(settings);
         self.background = Some(
             self.engine

@@ -6,6 +6,7 @@ use crate::engine::{
     BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, VectorIndexOptions,
     WriteLimits,
 };
+use crate::lsm::erasure_rules::Deadline;
 use crate::lsm::{Policy, Rotation};
 use crate::runtime::memory::memory_bytes;
 use crate::store::StoreOptions;
@@ -64,6 +65,12 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         expiry_grace_ms: settings.maintenance.expiry_grace_secs.saturating_mul(1_000),
         history_ms: settings.retention.history_ms,
         max_log_bytes: settings.retention.max_log_bytes,
+        erasure_deadline: match settings.retention.erasure_deadline_ms {
+            0 => None,
+            total_ms => Some(Deadline { total_ms }),
+        },
+        scales_to_zero: settings.server.scale_to_zero,
+        encryption: settings.encryption.clone(),
         claim_patience_ms: settings.flush.claim_patience_ms,
         compaction: compaction(&settings.compaction),
         vector_index: VectorIndexOptions {

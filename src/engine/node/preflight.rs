@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::{BoxFuture, try_join};
 use uuid::Uuid;
 
 use super::parts::Parts;
@@ -32,19 +33,52 @@ impl Parts {
     #[boxed]
     pub async fn open(settings: &Settings) -> Result<Self> {
         let mut node_parts = Self::open_unchecked(settings).await?;
-        check(&mut node_parts, &settings.storage).await?;
+        if !check(&node_parts, &settings.storage).await? {
+            node_parts.add_gate();
+        }
         Ok(node_parts)
+    }
+
+    /// Like [`Self::open`], but returns the check to be awaited, so that reads can begin beside it. No write passes unchecked.
+    #[boxed]
+    pub async fn open_with_check(
+        settings: &Settings,
+    ) -> Result<(Self, BoxFuture<'static, Result<()>>)> {
+        let unchecked = Self::open_unchecked(settings).await?;
+        let (mut node_parts, storage) = (unchecked.clone(), settings.storage.clone());
+        let gate = node_parts.add_gate();
+        let check = async move {
+            if check(&unchecked, &storage).await? {
+                gate.open();
+            }
+            Ok(())
+        };
+        Ok((node_parts, Box::pin(check)))
+    }
+
+    fn add_gate(&mut self) -> Arc<Gate> {
+        let probe_key = path::probe(self.entropy.next_u128());
+        let (bucket, entropy) = (Arc::clone(&self.bucket), Arc::clone(&self.entropy));
+        let gate = Arc::new(Gate::new(bucket, entropy, probe_key));
+        self.bucket = Arc::clone(&gate) as _;
+        gate
     }
 }
 
-/// Checks the store's conformance. An existing store that rejects writes still serves queries, and is checked before its first
-/// write.
+/// Checks the store's conformance. Returns `false` for an existing store that rejects writes: it still serves queries, and must be
+/// checked before its first write.
 ///
 /// Errors: `Unavailable` naming the store and the failed check.
-async fn check(node_parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
+async fn check(node_parts: &Parts, storage: &StorageSettings) -> Result<bool> {
     let bucket = &*node_parts.bucket;
-    let record = bucket.get(path::STORE).await?.into_bytes();
+    // In a directory, put-if-absent is `link(2)`, which works or fails but is never ignored.
+    let needs_certificate = bucket.kind() == StoreKind::Http;
+    let certificate = path::certificate(CONFORMANCE_VERSION, &node_parts.location);
+    let has_certificate =
+        async { Ok(needs_certificate && !bucket.get(&certificate).await?.is_missing()) };
+    let (record, has_certificate) = try_join(bucket.get(path::STORE), has_certificate).await?;
     let is_in_use = record
+        .into_bytes()
         .map(|bytes| record::decode::<StoreRecord>(path::STORE, &bytes))
         .transpose()?
         .is_some();
@@ -55,13 +89,10 @@ async fn check(node_parts: &mut Parts, storage: &StorageSettings) -> Result<()> 
         ),
         outcome => outcome?,
     }
-    // In a directory, put-if-absent is `link(2)`, which works or fails but is never ignored.
-    let needs_certificate = bucket.kind() == StoreKind::Http;
     if is_in_use && !needs_certificate {
-        return Ok(());
+        return Ok(true);
     }
-    let certificate = path::certificate(CONFORMANCE_VERSION, &node_parts.location);
-    let is_certified = is_in_use && !bucket.get(&certificate).await?.is_missing();
+    let is_certified = is_in_use && has_certificate;
     let outcome = if is_certified {
         check_put_if_absent(node_parts, &certificate).await
     } else {
@@ -79,13 +110,7 @@ async fn check(node_parts: &mut Parts, storage: &StorageSettings) -> Result<()> 
                 error = error.message(),
                 "store was not checked; it will be checked once it accepts writes"
             );
-            let probe_key = path::probe(node_parts.entropy.next_u128());
-            node_parts.bucket = Arc::new(Gate::new(
-                Arc::clone(&node_parts.bucket),
-                Arc::clone(&node_parts.entropy),
-                probe_key,
-            ));
-            return Ok(());
+            return Ok(false);
         }
         outcome => outcome?,
     }
@@ -100,7 +125,7 @@ async fn check(node_parts: &mut Parts, storage: &StorageSettings) -> Result<()> 
     if needs_certificate && !is_certified {
         create_once(bucket, &certificate, Bytes::new()).await?;
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Refuses a directory on a network file system, unless the settings allow it.

@@ -402,7 +402,7 @@ impl SegmentReader {
         let (key, object) = (path.clone(), bytes.clone());
         let decode = move || Footer::open(&key, &location, &object);
         let footer = self.run(decode).await??;
-        if !is_cached {
+        if !is_cached && cache.may_keep_on_disk(&segment.index.path) {
             cache.keep_source(hash, location.offset, &bytes);
         }
         let expected_size = (segment.rows, segment.parquet.bytes);

@@ -107,6 +107,8 @@ impl Wal {
                             advance.step(AdvanceEvent::Rejected)
                         }
                     },
+                    // Even a fresh proof says nothing about what the slot held.
+                    ReadSlot::Erased => advance.step(AdvanceEvent::AnchorBroken),
                     ReadSlot::Missing { store_date } => {
                         missing_date = store_date;
                         // In a window, earlier slots may have been read after this one, so its date proves nothing about them.

@@ -163,6 +163,10 @@ impl Wal {
         let header = 0..codec::HEADER_BYTES as u64;
         let stored_header = match self.bucket.get_range(&key, header).await {
             Ok(GetOutcome::Missing { .. }) => return AppendEvent::SlotMissing,
+            // As for any lost slot, catching up finds the truncation, and the batch is then looked up.
+            Ok(GetOutcome::Found(object)) if codec::is_erased(&object.bytes) => {
+                return AppendEvent::SlotFound { nonce: Nonce(0) };
+            }
             Ok(GetOutcome::Found(object)) => codec::decode_header(&key, &object.bytes),
             Err(error) => Err(error.into()),
         };

@@ -62,6 +62,8 @@ enum ReadSlot {
         /// The store's time in the response, if reported.
         store_date: Option<Timestamp>,
     },
+    /// The log was truncated past the slot, and erasure has emptied it.
+    Erased,
 }
 
 impl Wal {
@@ -101,21 +103,24 @@ impl Wal {
     pub async fn read_slot(&self, slot: SlotName) -> Result<Option<Slot>> {
         Ok(match self.find_slot(slot).await? {
             ReadSlot::Found(slot) => Some(*slot),
-            ReadSlot::Missing { .. } => None,
+            ReadSlot::Missing { .. } | ReadSlot::Erased => None,
         })
     }
 
     async fn find_slot(&self, slot: SlotName) -> Result<ReadSlot> {
         let key = path::slot(self.id, slot);
-        let decode = |bytes| {
+        let decode = |bytes: bytes::Bytes| {
+            if codec::is_erased(&bytes) {
+                return Ok(ReadSlot::Erased);
+            }
             let decoded_slot = codec::decode(&key, &bytes)?;
             check_location(&key, slot, &decoded_slot.header)?;
-            Ok(Box::new(decoded_slot))
+            Ok(ReadSlot::Found(Box::new(decoded_slot)))
         };
         let read_result = read_verified(&key, || self.bucket.get(&key), decode);
         Ok(match read_result.await? {
             VerifiedRead::Missing { store_date } => ReadSlot::Missing { store_date },
-            VerifiedRead::Found(decoded_slot) => ReadSlot::Found(decoded_slot),
+            VerifiedRead::Found(outcome) => outcome,
         })
     }
 
@@ -128,12 +133,18 @@ impl Wal {
     async fn read_header(&self, slot: SlotName) -> Result<Option<SlotHeader>> {
         let key = path::slot(self.id, slot);
         let decode = |bytes: bytes::Bytes| {
+            if codec::is_erased(&bytes) {
+                return Ok(None);
+            }
             let header = codec::decode_header(&key, &bytes)?;
             check_location(&key, slot, &header)?;
-            Ok(header)
+            Ok(Some(header))
         };
         let get_header = || self.bucket.get_range(&key, 0..codec::HEADER_BYTES as u64);
-        Ok(read_verified(&key, get_header, decode).await?.found())
+        Ok(read_verified(&key, get_header, decode)
+            .await?
+            .found()
+            .flatten())
     }
 
     /// Checks an anchor with a new read.

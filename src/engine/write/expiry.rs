@@ -29,7 +29,7 @@ pub(crate) async fn maintain_or_warn(namespace: &Arc<Namespace>) {
 }
 
 /// Purges the documents that are due in one namespace. Makes no request unless its cached view has some.
-async fn maintain_hidden(namespace: &Arc<Namespace>) -> Result<()> {
+pub(crate) async fn maintain_hidden(namespace: &Arc<Namespace>) -> Result<()> {
     let settings = namespace.view().state.settings().merging;
     let n_expired = purge_after_grace(namespace).await?;
     let n_soft_deleted = match settings.purge_soft_deleted {
@@ -40,6 +40,7 @@ async fn maintain_hidden(namespace: &Arc<Namespace>) -> Result<()> {
         tracing::info!(namespace = %namespace.name, expired = n_expired, soft_deleted = n_soft_deleted, "documents purged");
     }
     if n_expired + n_soft_deleted > RECLAIM_THRESHOLD_ROWS
+        && namespace.shared.works_in_background()
         && namespace.shared.options.compaction.of(&settings).enabled
     {
         let handle = Arc::clone(namespace);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::pick;
 use crate::maintain;
@@ -10,6 +11,8 @@ use crate::runtime::clock::sleep_ms;
 
 /// Longest delay of one write, milliseconds.
 const WRITE_DELAY_MS_MAX: u64 = 500;
+/// Age of a view at which a node that may have been frozen reads the log before it writes, milliseconds.
+const STALENESS_MS_MAX: u64 = 60_000;
 /// The lowest segment limit of any merge policy. Below it, the policy need not be consulted.
 const SEGMENT_LIMIT_MIN: usize = 2;
 
@@ -60,6 +63,9 @@ fn compaction_delay_ms(namespace: &Namespace) -> u64 {
 /// Commits request flushes too, but there are no commits while every write is rejected, e.g. after a restart.
 pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()> {
     let options = &namespace.shared.options;
+    if !namespace.shared.works_in_background() {
+        catch_up_and_flush(namespace).await?;
+    }
     let tail_bytes = namespace.view().tail.memory_bytes;
     let pressure = pressure(tail_bytes, options.tail_slow_bytes, options.tail_max_bytes);
     if pressure != Pressure::None {
@@ -85,6 +91,23 @@ pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()>
         .with_fact(Fact::TailBytes(tail_bytes))
         .with_retry_after_ms(5_000)),
     }
+}
+
+/// Does before a write what the background jobs would have done while this node was frozen.
+#[boxed]
+async fn catch_up_and_flush(namespace: &Arc<Namespace>) -> Result<()> {
+    // A commit behind a truncation may end with an unknown outcome.
+    if namespace.staleness_ms() > STALENESS_MS_MAX {
+        namespace.current_view().await?;
+    }
+    let view = namespace.view();
+    if view.tail.is_touched() && maintain::is_tail_full(namespace, &view) {
+        let handle = Arc::clone(namespace);
+        let flush = async move { maintain::flush_unless_running(&handle).await };
+        // It logs a failure, after which the limit of the tail applies.
+        drop(namespace.shared.run_detached(flush).await);
+    }
+    Ok(())
 }
 
 async fn sleep_ms_if_any(delay_ms: u64) {

@@ -129,6 +129,7 @@ fn is_current(log: &Log, base_view: &View, ids: &[DocId]) -> bool {
         && log.state.schema == base_view.schema
         // A merge that replaces another stops it with a key of the configuration.
         && log.state.config == base_view.state.config
+        && log.state.history_seq() == base_view.state.history_seq()
         && !touched_ids.any(|id| ids.binary_search(&id).is_ok())
 }
 

@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 use super::embed::{self, Payment};
 use super::{FirstWrite, PaidVectors};
 use crate::catalog::{Attempt, Catalog, ModelCharge};
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::namespace::{
     IdempotencyKey, Namespace, NodeState, WriteRequest, WriteTerms, admit_creation,
 };
 use crate::types::NamespaceName;
+use crate::types::encryption::Encryption;
 use crate::types::write::{WriteBatch, WriteOutcome};
 use crate::{ThreadSafe, boxed, maintain};
 
@@ -126,13 +127,22 @@ impl Writer {
                 }
                 (preparation, _) => preparation?,
             };
+            let encryption = request.batch.encryption.as_ref();
             let namespace = match namespace {
                 Some(namespace) => namespace,
                 None => match self.check_first_write(name, &request, &terms).await? {
                     FirstWrite::Failure(outcome) => return Ok(Attempt::Done(outcome)),
-                    FirstWrite::Creation(..) => self.catalog.find_or_create(name).await?,
+                    FirstWrite::Creation(..) => {
+                        let key = encryption.and_then(Encryption::key);
+                        self.catalog.find_or_create_with(name, key).await?
+                    }
                 },
             };
+            if let Some(encryption) = encryption
+                && let Err(error) = check_encryption(&namespace, encryption).await
+            {
+                return conclude(namespace, Err(error));
+            }
             // Another server would not know which vectors are placeholders.
             if committer == Committer::Preferred
                 && terms.writable_ids.is_none()
@@ -201,4 +211,23 @@ impl Writer {
         };
         self.shared.compute.run_sized(bytes, check).await?
     }
+}
+
+/// Checks that a namespace has the encryption that a write names. Errors: `InvalidRequest`; `NotFound` if it was dropped.
+#[boxed]
+async fn check_encryption(namespace: &Arc<Namespace>, encryption: &Encryption) -> Result<()> {
+    let own_key = namespace.view().state.encryption_key();
+    if own_key.as_ref() == encryption.key() {
+        return Ok(());
+    }
+    // The name may belong to another incarnation by now.
+    namespace.live_view().await?;
+    let expected = own_key.map_or("no key".to_owned(), |key| {
+        format!("key `{}` with its context", key.name)
+    });
+    Err(Error::invalid(format!(
+        "`encryption` is fixed when a namespace is created: expected {expected}, as `{}` has; to change it, copy the namespace with \
+         `dest_encryption`",
+        namespace.name
+    )))
 }

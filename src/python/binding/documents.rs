@@ -186,7 +186,7 @@ impl WriteInput {
     /// Builds the write. The type of a table's column is declared if neither the write nor the namespace has one.
     pub(super) async fn into_batch(self, tenant: &Tenant) -> Result<WriteBatch> {
         let (mut batch, mut column_types) =
-            (self.documents.into_batch(self.options)?, self.column_types);
+            (self.documents.into_batch(&self.options)?, self.column_types);
         if column_types == SchemaSpec::default() {
             return Ok(batch);
         }

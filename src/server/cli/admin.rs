@@ -38,7 +38,7 @@ enum KeyCommand {
     Create {
         #[command(flatten)]
         key: Subject,
-        /// read, write or admin; each includes the ones before it
+        /// read, write, admin or erase; each includes the ones before it
         #[arg(long)]
         role: String,
         /// Names or prefixes, such as 'acme-*', or '*' for all; may be repeated

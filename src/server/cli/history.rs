@@ -114,6 +114,9 @@ struct Destination {
     /// Replace the documents of the original namespace if it exists
     #[arg(long, conflicts_with = "target")]
     overwrite: bool,
+    /// Restore although documents were erased since, which this may bring back
+    #[arg(long)]
+    include_erased: bool,
 }
 
 /// Runs `snapshot`. Errors: the server's error.
@@ -146,7 +149,7 @@ pub(super) fn snapshot(args: &SnapshotArgs) -> Result<()> {
         } => {
             destination.check(client, subject).await?;
             validate_name("snapshot", name)?;
-            let body = &json!({"target": destination.target});
+            let body = &destination.body();
             subject
                 .print_response(client, NamespaceCall::RestoreSnapshot { name, body })
                 .await
@@ -205,7 +208,8 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
     with_client(&subject.target, async |client| {
         let name = repository.resolve_name(client, name.as_deref()).await?;
         destination.check(client, subject).await?;
-        let body = json!({"target": destination.target, "destination_url": repository.from});
+        let mut body = destination.body();
+        body["destination_url"] = json!(repository.from);
         let call = NamespaceCall::RestoreBackup {
             name: &name,
             body: &body,
@@ -270,6 +274,15 @@ fn check_readable(listing: &Value, advice: &str) -> Result<()> {
 }
 
 impl Destination {
+    fn body(&self) -> Value {
+        let mut body = json!({"target": self.target});
+        // An older server would refuse the field.
+        if self.include_erased {
+            body["include_erased"] = json!(true);
+        }
+        body
+    }
+
     /// Refuses to replace a namespace without `--overwrite`.
     async fn check(&self, client: &Client, subject: &Subject) -> Result<()> {
         let has_other_destination = self

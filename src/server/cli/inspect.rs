@@ -167,6 +167,9 @@ fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
 }
 
 fn describe_slot(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
+    if wal::is_erased(bytes) {
+        return Ok(json!({"erased": true}));
+    }
     let slot = wal::decode(key, bytes)?;
     Ok(json!({
         "seq": slot.header.seq,

@@ -25,6 +25,7 @@ mod health;
 mod history;
 mod import;
 mod inspect;
+mod maintain;
 #[cfg(feature = "mcp")]
 mod mcp;
 mod mcp_args;
@@ -98,10 +99,12 @@ enum Command {
     Inspect(InspectArgs),
     /// Verify every stored object and report damaged, missing and orphaned ones (read-only without --repair)
     Fsck(FsckArgs),
+    /// Do the flushes, merges, index builds, erasures, backups and garbage collection that are due in a bucket, and exit
+    Maintain(maintain::MaintainArgs),
     /// Delete unreferenced objects and the data of deleted namespaces
     Gc(GcArgs),
     /// Validate the settings, run the store's conformance checks and remove files left by crashes
-    Doctor(SettingsArgs),
+    Doctor(DoctorArgs),
     /// Check whether the configured server is ready; exits with 0 if so
     Health(SettingsArgs),
     #[command(name = READ_COMMAND, hide = true)]
@@ -161,6 +164,16 @@ struct GcArgs {
     dry_run: bool,
     /// Namespace to garbage-collect [default: all, including deleted ones]
     namespace: Option<String>,
+}
+
+#[derive(Debug, Args)]
+struct DoctorArgs {
+    #[command(flatten)]
+    settings: SettingsArgs,
+    /// Also race writers, take a namespace through its life and measure latencies and requests, all under a scratch prefix that is
+    /// removed. Prints a report without keys, bucket or endpoint
+    #[arg(long)]
+    thorough: bool,
 }
 
 impl SettingsArgs {
@@ -247,9 +260,14 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
             .settings
             .load(&[])
             .and_then(|settings| gc::gc(&settings, args.namespace.as_deref(), args.dry_run)),
+        Command::Maintain(args) => maintain::maintain(args),
         Command::Doctor(args) => args
+            .settings
             .load(&[])
-            .and_then(|settings| doctor::doctor(&settings)),
+            .and_then(|settings| match args.thorough {
+                true => doctor::examine(&settings),
+                false => doctor::doctor(&settings),
+            }),
         Command::Health(args) => args
             .load(&[])
             .and_then(|settings| health::health(&settings)),

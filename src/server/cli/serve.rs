@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use elacsym_api::access::Identity;
 use elacsym_api::{Service, ServiceParts};
-use futures::future::{OptionFuture, join_all};
+use futures::future::{self, FutureExt, OptionFuture, join_all};
 use tokio::net::TcpListener;
 
 use super::demo::Demo;
@@ -37,7 +37,11 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     let tls = Tls::load(&settings.tls).await?;
     #[cfg(feature = "grpc")]
     let grpc_tls = Tls::load(&settings.tls).await?;
-    let node_parts = Parts::open(&settings).await?;
+    let scales_to_zero = settings.server.scale_to_zero;
+    let (node_parts, store_check) = match scales_to_zero {
+        true => Parts::open_with_check(&settings).await?,
+        false => (Parts::open(&settings).await?, future::ok(()).boxed()),
+    };
     store::cloud::provide_tls();
     #[cfg(feature = "grpc")]
     let _traces =
@@ -56,6 +60,10 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     let mut node = Node::open(&settings, &node_parts).await?;
     let app = ServiceParts::open(&node, &settings).await?;
     let tenancy = Arc::clone(&app.tenancy);
+    let (background_tasks, resuming_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
+    // The first request waits for what is left of this.
+    background_tasks.spawn(async move { resuming_tenancy.resume().await });
+    store_check.await?;
     tenancy.join().await;
     if let Some(demo) = demo {
         demo.load(node.engine()).await?;
@@ -132,10 +140,12 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     ));
     let mut server = std::pin::pin!(server);
     // Requests that drain still need current keys, so this task outlasts them.
-    let (background_tasks, background_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
+    let background_tenancy = Arc::clone(&tenancy);
     background_tasks.spawn(async move { background_tenancy.run().await });
     let (fleet_tasks, engine) = (Tasks::default(), node.engine().clone());
-    fleet_tasks.spawn(async move { engine.fleet().run().await });
+    if !scales_to_zero {
+        fleet_tasks.spawn(async move { engine.fleet().run().await });
+    }
     let has_stopped = tokio::select! {
         _ = &mut server => true,
         () = signals => false,
@@ -177,6 +187,8 @@ async fn join_fleet(
             Arc::clone(&node.world().clock),
         );
         node.engine().fleet().join(record, Arc::new(client)).await;
+    } else if settings.server.scale_to_zero {
+        node.engine().fleet().join_queues();
     }
     Ok(identity)
 }

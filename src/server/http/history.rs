@@ -1,9 +1,10 @@
-//! Routes for branches, copies, snapshots, backups, merges, undos and the versions of a document.
+//! Routes for branches, copies, snapshots, backups, merges, undos, erasures and the versions of a document.
 
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use elacsym_api::wire::history::copy::{Fork, parse_copy};
+use elacsym_api::wire::history::erasure::parse_erasure;
 use elacsym_api::wire::history::requests::{
     Backups, BranchReply, CheckpointView, RestoreReply, Snapshots, encode_versions, parse_backup,
     parse_backup_restore, parse_merge, parse_snapshot, parse_snapshot_restore, parse_undo,
@@ -98,8 +99,11 @@ pub(super) async fn restore_snapshot(
     payload: Payload,
 ) -> Reply<Json<RestoreReply>> {
     refuse_parameters(&parameters)?;
-    let (target, _reservation) = payload.parse(parse_snapshot_restore).await?;
-    let report = tenant.restore_snapshot(&snapshot, target.as_ref()).await?;
+    let (restore, _reservation) = payload.parse(parse_snapshot_restore).await?;
+    let tenant = tenant.including_erased(restore.includes_erased);
+    let report = tenant
+        .restore_snapshot(&snapshot, restore.target.as_ref())
+        .await?;
     Ok(Json(RestoreReply::new(
         &report,
         start_time.elapsed_ms(&state),
@@ -158,8 +162,11 @@ pub(super) async fn restore_backup(
     payload: Payload,
 ) -> Reply {
     refuse_parameters(&parameters)?;
-    let ((url, target), _reservation) = payload.parse(parse_backup_restore).await?;
-    let operation = tenant.begin_restore(backup, url, target).await?;
+    let (restore, _reservation) = payload.parse(parse_backup_restore).await?;
+    let tenant = tenant.including_erased(restore.includes_erased);
+    let operation = tenant
+        .begin_restore(backup, restore.url, restore.target)
+        .await?;
     respond(&tenant, &operation, preferences.wait_ms).await
 }
 
@@ -171,7 +178,8 @@ pub(super) async fn merge(
     payload: Payload,
 ) -> Reply {
     refuse_parameters(&parameters)?;
-    let (merge, _reservation) = payload.parse(parse_merge).await?;
+    let ((merge, includes_erased), _reservation) = payload.parse(parse_merge).await?;
+    let tenant = tenant.including_erased(includes_erased);
     let operation = tenant.begin_merge(merge).await?;
     respond(&tenant, &operation, preferences.wait_ms).await
 }
@@ -186,6 +194,19 @@ pub(super) async fn undo(
     refuse_parameters(&parameters)?;
     let (undo, _reservation) = payload.parse(parse_undo).await?;
     let operation = tenant.begin_undo(undo).await?;
+    respond(&tenant, &operation, preferences.wait_ms).await
+}
+
+/// `POST /v1/namespaces/{ns}/erase`.
+pub(super) async fn erase(
+    preferences: Preferences,
+    tenant: Tenant,
+    parameters: Parameters,
+    payload: Payload,
+) -> Reply {
+    refuse_parameters(&parameters)?;
+    let (erasure, _reservation) = payload.parse(parse_erasure).await?;
+    let operation = tenant.begin_erasure(erasure).await?;
     respond(&tenant, &operation, preferences.wait_ms).await
 }
 

@@ -58,7 +58,11 @@ impl Preferences {
         let seconds = preferences
             .iter()
             .find_map(|preference| preference.strip_prefix("wait=")?.parse::<u64>().ok());
-        let max_wait_ms = WAIT_MS_MAX.min(state.settings().request_timeout_ms / 2);
+        let max_wait_ms = match state.settings().scale_to_zero {
+            // No work may outlast its request.
+            true => u64::MAX,
+            false => WAIT_MS_MAX.min(state.settings().request_timeout_ms / 2),
+        };
         Self {
             may_poll: preferences
                 .iter()
@@ -166,6 +170,9 @@ fn render_status(operation: &Operation) -> Result<Value> {
         } else {
             OperationState::Running
         },
+        progress: (operation.progress.get())
+            .filter(|_| result.is_none())
+            .map(|progress| progress.stage().into()),
         start_time: operation.began_at.to_rfc3339(),
         result,
     };

@@ -51,6 +51,7 @@ pub(super) const BACKUP_VERIFY: &str = "/v1/namespaces/{ns}/backups/{name}/verif
 pub(super) const BRANCH: &str = "/v1/namespaces/{ns}/branch";
 pub(super) const MERGE: &str = "/v1/namespaces/{ns}/merge";
 pub(super) const UNDO: &str = "/v1/namespaces/{ns}/undo";
+pub(super) const ERASE: &str = "/v1/namespaces/{ns}/erase";
 pub(super) const VERSIONS: &str = "/v1/namespaces/{ns}/documents/{id}/history";
 pub(super) const ALIASES: &str = "/v1/aliases";
 pub(super) const ALIAS: &str = "/v1/aliases/{name}";

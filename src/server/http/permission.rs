@@ -35,7 +35,7 @@ impl Permission {
     pub(super) fn is_administrative(self) -> bool {
         match self {
             Self::Public | Self::Key => false,
-            Self::InPath(action) | Self::InBody(action) => action.role() == Role::Admin,
+            Self::InPath(action) | Self::InBody(action) => action.role() >= Role::Admin,
             Self::Owner | Self::Operator => true,
         }
     }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use axum::Router;
 use axum::http::Method;
 use axum::routing::any;
-use elacsym_api::Action::{Inspect, Maintain, Manage, Read, Write};
+use elacsym_api::Action::{Erase, Inspect, Maintain, Manage, Read, Write};
 #[cfg(test)]
 use elacsym_api::wire::{
     admin::aliases::{AliasRequest, AliasView, Aliases},
@@ -18,6 +18,7 @@ use elacsym_api::wire::{
         TotalsReply,
     },
     history::copy::CopySource,
+    history::erasure::{EraseRequest, ErasureReceipt},
     history::requests::{
         BackupReply, BackupRestore, Backups, BranchReply, CheckpointView, MergeReply, MergeRequest,
         NewBackup, NewSnapshot, RestoreReply, SnapshotRestore, Snapshots, UndoReply, UndoRequest,
@@ -328,6 +329,9 @@ fn table() -> Table {
         }
         POST UNDO, InPath(Manage), history::undo, "undo", "Takes back writes and keeps later ones (extension)." {
             .body::<UndoRequest>().reply::<UndoReply>(200).reply::<OperationHandle>(202)
+        }
+        POST ERASE, InPath(Erase), history::erase, "erase", "Removes documents from the files, the history and the caches (extension)." {
+            .body::<EraseRequest>().reply::<ErasureReceipt>(200).reply::<OperationHandle>(202)
         }
         GET VERSIONS, InPath(Inspect), history::versions, "documentHistory", "Lists the recent writes of a document (extension)." {
             .query("limit", &range(1, 1_000)).query("since_seq", &at_least(0)).reply::<VersionsReply>(200)

@@ -87,6 +87,7 @@ macro_rules! keys {
 /// All keys, in file order. A duration or size has the unit of its field and, after `as`, its name without the unit.
 pub(super) const KEYS: &[Key] = keys![
     server.listen,
+    server.scale_to_zero,
     server.max_body_bytes: Bytes as max_body_size,
     server.max_inflight_body_bytes: Bytes as max_inflight_body_size,
     server.max_spool_bytes: Bytes as max_spool_size,
@@ -163,6 +164,7 @@ pub(super) const KEYS: &[Key] = keys![
     bulk.memory_bytes: Bytes as memory,
     retention.history_ms: Milliseconds as history,
     retention.max_log_bytes: Bytes as max_log_size,
+    retention.erasure_deadline_ms: Milliseconds as erasure_deadline,
     backup.url,
     backup.interval_secs: Seconds as interval,
     backup.keep,
@@ -173,6 +175,8 @@ pub(super) const KEYS: &[Key] = keys![
     remote.region,
     remote.access_key_id,
     remote.secret_access_key,
+    encryption.allowed_keys,
+    encryption.recheck_ms: Milliseconds as recheck,
     compaction.enabled,
     compaction.fan_in,
     compaction.max_segments,

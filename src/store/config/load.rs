@@ -3,12 +3,14 @@
 use std::ffi::OsString;
 use std::io::Read;
 use std::mem::discriminant;
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use super::source::{Assignment, Origin};
 use super::values::RawValue;
-use super::{LogSettings, ModelSettings, Settings, keys, models, source, validate};
+use super::{LogSettings, ModelSettings, ServerSettings, Settings, keys, models, source, validate};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::types::limits;
 
 /// The default settings file, relative to the working directory. Read only if it exists.
 pub const DEFAULT_FILE: &str = "config/elacsym.toml";
@@ -110,6 +112,9 @@ fn apply_and_validate(
         problems.extend(check_single_name(assignment, assignments).err());
     }
     models::complete(&mut settings.models, environment);
+    if settings.server.scale_to_zero {
+        problems.extend(adapt_to_platform(&mut settings, environment).err());
+    }
     // Cross-key validation would only restate the errors of individual keys.
     if problems.is_empty() {
         problems = validate::violations(&settings);
@@ -118,6 +123,30 @@ fn apply_and_validate(
         Some(error) => Err(error),
         None => Ok(settings),
     }
+}
+
+/// Applies what `server.scale_to_zero` implies: the platform's `PORT`, and no heartbeats.
+fn adapt_to_platform(
+    settings: &mut Settings,
+    environment: &[(OsString, OsString)],
+) -> Result<(), String> {
+    settings.fleet.enabled = false;
+    settings.quota.servers = settings.quota.servers.max(1);
+    if settings.flush.slots == 0 {
+        // Each start reads the unflushed commits.
+        settings.flush.slots = limits::BLOCK_SLOTS_MAX.into();
+    }
+    let Some((_, port)) = environment.iter().find(|(name, _)| name == "PORT") else {
+        return Ok(());
+    };
+    let port = port.to_string_lossy();
+    let port = (port.trim().parse())
+        .map_err(|_| format!("variable `PORT`: expected 0 to 65535, found `{port}`"))?;
+    if settings.server.listen == ServerSettings::default().listen && !settings.is_open() {
+        settings.server.listen.set_ip(Ipv4Addr::UNSPECIFIED.into());
+    }
+    settings.server.listen.set_port(port);
+    Ok(())
 }
 
 /// Whether the assignment overrides `RUST_LOG`. A default value in a file does not, since the sample file lists every key.

@@ -5,6 +5,7 @@
 //! Read `sections.rs` first, then `load::load`.
 
 mod access;
+mod encryption;
 mod environment;
 mod fleet;
 mod keys;
@@ -24,6 +25,7 @@ mod tests;
 use serde::Serialize;
 
 pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSettings};
+pub use encryption::EncryptionSettings;
 pub use environment::Environment;
 pub use fleet::FleetSettings;
 pub use load::{add_default_model, from_options, load, resolve};
@@ -75,6 +77,8 @@ pub struct Settings {
     pub backup: BackupSettings,
     /// Other buckets.
     pub remote: RemoteSettings,
+    /// Customer-managed keys.
+    pub encryption: EncryptionSettings,
     /// Segment merging.
     pub compaction: CompactionSettings,
     /// Vector indexes across segments.

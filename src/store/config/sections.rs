@@ -137,7 +137,7 @@ impl Default for WalSettings {
     fn default() -> Self {
         Self {
             freshness: Freshness::default(),
-            format_level: 14,
+            format_level: 15,
         }
     }
 }
@@ -231,6 +231,9 @@ pub struct RetentionSettings {
     /// Size of a namespace's log above which its history ends early, bytes. Default 0: no limit, since cursors and undo rely on
     /// the time.
     pub max_log_bytes: u64,
+    /// Time by which deleted and replaced values leave the bucket and the caches, milliseconds. Default 0: none, since it rewrites
+    /// segments and vector indexes.
+    pub erasure_deadline_ms: u64,
 }
 
 impl Default for RetentionSettings {
@@ -238,6 +241,7 @@ impl Default for RetentionSettings {
         Self {
             history_ms: limits::HISTORY_MS,
             max_log_bytes: 0,
+            erasure_deadline_ms: 0,
         }
     }
 }

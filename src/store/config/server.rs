@@ -14,6 +14,8 @@ const DEFAULT_GRPC_PORT: u16 = 50_051;
 pub struct ServerSettings {
     /// Address and port. Default 127.0.0.1:3000: not exposed to the network.
     pub listen: SocketAddr,
+    /// Whether the process may be frozen or killed between requests, and leaves background work to `elacsym maintain`. Default no.
+    pub scale_to_zero: bool,
     /// Maximum request body size, bytes, both as sent and decoded. Default: the hard limit, which it may not exceed.
     pub max_body_bytes: u64,
     /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 1 GiB: one
@@ -63,6 +65,7 @@ impl Default for ServerSettings {
     fn default() -> Self {
         Self {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 3_000)),
+            scale_to_zero: false,
             max_body_bytes: limits::REQUEST_BODY_BYTES_MAX as u64,
             max_inflight_body_bytes: 1 << 30,
             max_spool_bytes: 32 << 30,

@@ -389,7 +389,15 @@ fn out_of_range_and_conflicting_settings_are_refused() {
             "not encrypted",
         ),
         ("[storage]\nendpoint = \"127.0.0.1:9000\"", "is not a URL"),
-        ("[wal]\nformat_level = 15", "found 15"),
+        ("[wal]\nformat_level = 16", "found 16"),
+        (
+            "[retention]\nerasure_deadline = \"24h\"",
+            "2 times the 86400 s of `gc.undelete_grace`",
+        ),
+        (
+            "[encryption]\nallowed_keys = [\"key\"]",
+            "`NAMESPACES=KEYS`",
+        ),
         ("[vector_index]\nmin_rows = 0", "vector_index.min_rows"),
         ("[backup]\nkeep = 0", "backup.keep"),
         ("[remote]\nregions = [\"eu\"]", "expected `region=URL`"),

@@ -18,9 +18,9 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_digests(&settings.auth, &mut problems);
     check_bodies(&settings.server, &mut problems);
     check_storage(&settings.storage, &mut problems);
-    if !matches!(settings.wal.format_level, 2..=14) {
+    if !matches!(settings.wal.format_level, 2..=15) {
         problems.push(format!(
-            "`wal.format_level` is unknown: expected 2 to 14, found {}",
+            "`wal.format_level` is unknown: expected 2 to 15, found {}",
             settings.wal.format_level
         ));
     }
@@ -30,6 +30,8 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_vector_index(&settings.vector_index, &mut problems);
     check_cache(&settings.cache, &mut problems);
     check_remote(&settings.remote, &mut problems);
+    check_erasure(settings, &mut problems);
+    super::encryption::check(&settings.encryption, &mut problems);
     super::models::check(&settings.models, &mut problems);
     let compute = &settings.compute;
     for (key, threads) in [
@@ -84,6 +86,33 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
         if value == 0 {
             problems.push(format!("`{name}` is 0: expected at least 1"));
         }
+    }
+}
+
+/// The deadline must leave room for all that keeps deleted values on purpose.
+fn check_erasure(settings: &Settings, problems: &mut Vec<String>) {
+    let deadline_ms = settings.retention.erasure_deadline_ms;
+    if deadline_ms == 0 {
+        return;
+    }
+    let seconds = |ms: u64| ms as f64 / 1_000.0;
+    for (key, ms, factor) in [
+        ("retention.history", settings.retention.history_ms, 6),
+        ("gc.undelete_grace", settings.gc.undelete_grace_ms, 2),
+    ] {
+        if ms.saturating_mul(factor) > deadline_ms {
+            problems.push(format!(
+                "`retention.erasure_deadline` is too short: expected at least {factor} times the {} s of `{key}`, found {} s",
+                seconds(ms),
+                seconds(deadline_ms)
+            ));
+        }
+    }
+    if settings.wal.format_level < 15 {
+        problems.push(format!(
+            "`retention.erasure_deadline` needs `wal.format_level` 15, found {}",
+            settings.wal.format_level
+        ));
     }
 }
 

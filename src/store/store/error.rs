@@ -19,6 +19,8 @@ pub enum StoreError {
         reason: String,
         /// Whether the store reported that it does not support conditional writes.
         lacks_put_if_absent: bool,
+        /// Whether the store's key service refused the key of the object.
+        is_key_refused: bool,
     },
     /// The operation may have happened, or may still happen.
     #[error("store returned no definite response to {operation} of `{key}`: {reason}")]
@@ -46,7 +48,30 @@ impl StoreError {
             key: key.into(),
             reason: reason.to_string(),
             lacks_put_if_absent: false,
+            is_key_refused: false,
         }
+    }
+
+    /// Creates the error for an object whose encryption key cannot be used.
+    pub fn key_refused(operation: &'static str, key: &str, reason: impl ToString) -> Self {
+        Self::Determinate {
+            operation,
+            key: key.to_owned(),
+            reason: reason.to_string(),
+            lacks_put_if_absent: false,
+            is_key_refused: true,
+        }
+    }
+
+    /// Whether the encryption key of the object cannot be used.
+    pub fn is_key_refused(&self) -> bool {
+        matches!(
+            self,
+            Self::Determinate {
+                is_key_refused: true,
+                ..
+            }
+        )
     }
 
     /// Creates the error for a create that got a 501.
@@ -58,6 +83,7 @@ impl StoreError {
             key: key.to_owned(),
             reason: reason.to_owned(),
             lacks_put_if_absent: true,
+            is_key_refused: false,
         }
     }
 
@@ -105,8 +131,17 @@ impl StoreError {
 
 impl From<StoreError> for Error {
     /// Converts to `Unavailable`; writers must resolve the outcome first. The error becomes the message but not the
-    /// source, which would print it twice.
+    /// source, which would print it twice. A refused key is its owner's decision, and no fault.
     fn from(error: StoreError) -> Self {
+        if error.is_key_refused() {
+            return Self::new(
+                ErrorKind::PermissionDenied,
+                Code::EncryptionKeyUnavailable,
+                format!(
+                    "the namespace's encryption key cannot be used: enable it, and let the server's credentials use it ({error})"
+                ),
+            );
+        }
         Self::new(
             ErrorKind::Unavailable,
             Code::StoreUnavailable,

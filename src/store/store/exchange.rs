@@ -16,6 +16,10 @@ pub(super) struct Exchange {
     pub(super) status: Option<u16>,
     /// Whether the store definitely rejected the request, so that a retry would fail too.
     pub(super) is_refusal: bool,
+    /// Whether the cause of that is the key service.
+    pub(super) is_key_refusal: bool,
+    /// Whether the store says that it encrypts the object under a key of that service.
+    pub(super) is_encrypted: bool,
     /// Whether a range starts at or past the end of the object.
     pub(super) is_past_end: bool,
     /// The `Date` of the reply, to the second.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::OnceCell;
 
 use super::conformance::{self, Violation};
-use super::{Bucket, CreateOutcome, Layer, StoreError, probe};
+use super::{Bucket, CreateOutcome, Layer, StoreError, encryption, probe};
 use crate::types::Entropy;
 
 /// A bucket layer that runs the conformance checks before its first create, and rejects all creates if one fails.
@@ -31,6 +31,12 @@ impl Gate {
             probe_key,
             verdict: OnceCell::new(),
         }
+    }
+
+    /// Lets all creates pass, since the store was checked in another way.
+    pub fn open(&self) {
+        // A verdict of its own stands.
+        let _ = self.verdict.set(Ok(()));
     }
 
     /// Runs the conformance checks. Errors: the reason they were inconclusive.
@@ -56,7 +62,8 @@ impl Layer for Gate {
     }
 
     async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        match self.verdict.get_or_try_init(|| self.check()).await {
+        let check = || encryption::with_key(None, self.check());
+        match self.verdict.get_or_try_init(check).await {
             Ok(Ok(())) => self.inner.create(key, bytes).await,
             Ok(Err(violation)) => Err(StoreError::determinate("create", key, violation)),
             Err(reason) => Err(StoreError::determinate("create", key, reason)),

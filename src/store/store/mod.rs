@@ -21,6 +21,7 @@ pub mod conformance;
 pub mod count;
 #[cfg(any(test, feature = "fault"))]
 pub mod dated;
+pub mod encryption;
 pub mod error;
 mod exchange;
 #[cfg(any(test, feature = "fault"))]
@@ -167,6 +168,9 @@ pub trait Bucket: Send + Sync + fmt::Debug {
         None
     }
     /// Lists up to `limit` keys that start with `prefix` (a plain string prefix) and sort after `start_after`, in byte order.
+    ///
+    /// Some stores walk folders, which puts `a/b` before `a.b`. So no name in a folder may continue that of a folder beside it with a
+    /// byte below `/`.
     async fn list(
         &self,
         prefix: &str,

@@ -21,12 +21,18 @@ use object_store::{
 use super::error::root_cause;
 use super::exchange::Exchange;
 use super::{
-    Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, Provider, StoreError, StoreKind, key,
+    Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, Provider, StoreError, StoreKind,
+    encryption, key,
 };
 use crate::types::Timestamp;
+use crate::types::encryption::EncryptionKey;
 
 /// Maximum pages per listing, in case a store returns continuation tokens forever.
 const LIST_PAGES_MAX: usize = 100_000;
+
+/// The maker of a client that writes under a customer's key; `None` if the key does not fit into a request.
+pub(crate) type EncryptingClient =
+    Box<dyn Fn(&EncryptionKey) -> Option<Arc<dyn ObjectStore>> + Send + Sync>;
 
 /// The clients of one store.
 #[cfg(feature = "cloud")]
@@ -37,6 +43,8 @@ pub(crate) struct Clients {
     pub(crate) retrying_client: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix.
     pub(crate) paginated_client: Arc<dyn PaginatedListStore>,
+    /// Absent if the store takes no customer's key.
+    pub(crate) encrypting_client: Option<EncryptingClient>,
 }
 
 /// A bucket behind `object_store`.
@@ -47,6 +55,7 @@ pub struct ObjectBucket {
     retrying_client: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix; absent in memory.
     paginated_client: Option<Arc<dyn PaginatedListStore>>,
+    encrypting_client: Option<EncryptingClient>,
     /// Prefix of every key; empty or ending in `/`.
     root: String,
     kind: StoreKind,
@@ -61,6 +70,7 @@ impl ObjectBucket {
             single_try_client: store.clone(),
             retrying_client: store,
             paginated_client: None,
+            encrypting_client: None,
             root: String::new(),
             kind: StoreKind::Memory,
             url: "memory://".to_owned(),
@@ -74,6 +84,7 @@ impl ObjectBucket {
             single_try_client: clients.single_try_client,
             retrying_client: clients.retrying_client,
             paginated_client: Some(clients.paginated_client),
+            encrypting_client: clients.encrypting_client,
             root,
             kind: StoreKind::Http,
             url,
@@ -84,6 +95,24 @@ impl ObjectBucket {
         key::check(operation, key)?;
         Path::parse(format!("{}{key}", self.root))
             .map_err(|error| StoreError::determinate(operation, key, error))
+    }
+
+    /// The client for a write, if that has a customer's key. Memory is not at rest, and needs none.
+    fn client_with_key(
+        &self,
+        operation: &'static str,
+        key: &str,
+    ) -> Result<Option<Arc<dyn ObjectStore>>, StoreError> {
+        let Some(encryption_key) =
+            encryption::current_key().filter(|_| self.kind == StoreKind::Http)
+        else {
+            return Ok(None);
+        };
+        let client = (self.encrypting_client.as_ref()).and_then(|make| make(&encryption_key));
+        let reason = "this store cannot be given a key";
+        client
+            .map(Some)
+            .ok_or_else(|| StoreError::key_refused(operation, key, reason))
     }
 
     async fn fetch(
@@ -134,7 +163,9 @@ impl ObjectBucket {
         exchange: Exchange,
     ) -> StoreError {
         let reason = describe(error);
-        if is_refused(error, exchange) {
+        if exchange.is_key_refusal {
+            StoreError::key_refused(operation, key, root_cause(error))
+        } else if is_refused(error, exchange) {
             StoreError::determinate(operation, key, reason)
         } else {
             StoreError::Indeterminate {
@@ -230,7 +261,8 @@ impl ObjectBucket {
 impl Bucket for ObjectBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         let path = self.path("create", key)?;
-        let put = self.single_try_client.put_opts(
+        let client = self.client_with_key("create", key)?;
+        let put = client.as_ref().unwrap_or(&self.single_try_client).put_opts(
             &path,
             PutPayload::from_bytes(bytes),
             PutMode::Create.into(),
@@ -241,6 +273,9 @@ impl Bucket for ObjectBucket {
                 store_date: exchange.date,
             }),
             Err(ObjectError::AlreadyExists { .. }) => Ok(CreateOutcome::Exists),
+            Err(error) if exchange.is_key_refusal => {
+                Err(self.to_store_error("create", key, &error, exchange))
+            }
             Err(_) if exchange.status == Some(501) => Err(StoreError::no_put_if_absent(key)),
             Err(error) if !exchange.is_sent || is_refused(&error, exchange) => {
                 Err(StoreError::determinate("create", key, describe(&error)))
@@ -254,14 +289,16 @@ impl Bucket for ObjectBucket {
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         let path = self.path("put", key)?;
-        let (outcome, exchange) = Exchange::capture(
-            self.retrying_client
-                .put(&path, PutPayload::from_bytes(bytes)),
-        )
-        .await;
-        outcome
-            .map(drop)
-            .map_err(|error| self.to_store_error("put", key, &error, exchange))
+        let client = self.client_with_key("put", key)?;
+        let put = (client.as_ref().unwrap_or(&self.retrying_client))
+            .put(&path, PutPayload::from_bytes(bytes));
+        let (outcome, exchange) = Exchange::capture(put).await;
+        outcome.map_err(|error| self.to_store_error("put", key, &error, exchange))?;
+        if client.is_some() && !exchange.is_encrypted {
+            let reason = "the store ignores the request to encrypt";
+            return Err(StoreError::key_refused("put", key, reason));
+        }
+        Ok(())
     }
 
     async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {

@@ -54,6 +54,10 @@ codes! {
     DocumentNotFound => "document_not_found",
     /// No model fills the attribute.
     EmbeddingNotFound => "embedding_not_found",
+    /// The store's key service refuses the key of a namespace.
+    EncryptionKeyUnavailable => "encryption_key_unavailable",
+    /// A restore or a merge could bring back documents that were erased.
+    ErasedDocuments => "erased_documents",
     /// Another server flushed first, or aborted this flush's claim.
     FlushSuperseded => "flush_superseded",
     /// The API key or token does not allow the request.

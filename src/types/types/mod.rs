@@ -7,6 +7,7 @@ pub mod condition;
 pub mod digest;
 pub mod document;
 pub mod embedding;
+pub mod encryption;
 pub mod filter;
 pub mod full_text;
 pub mod geo;

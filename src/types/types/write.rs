@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::condition::Condition;
 use super::document::{Document, RawValue, SchemaSpec};
 use super::embedding::{BackfillTexts, EmbedChange, Embedding, EmbeddingUsage};
+use super::encryption::Encryption;
 use super::filter::Filter;
 use super::json::JsonEdit;
 use super::operation::{DocumentOperation, OperationFailure};
@@ -51,6 +52,9 @@ pub struct WriteBatch {
     /// The position in a source that commits with the write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<PositionChange>,
+    /// The encryption that the namespace has, or gets if this write creates it. Checked before a write is forwarded.
+    #[serde(skip)]
+    pub encryption: Option<Encryption>,
 }
 
 /// The changes that a write makes to documents.

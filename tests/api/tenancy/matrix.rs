@@ -21,6 +21,8 @@ enum Level {
     Writer,
     Admin,
     Operator,
+    /// An operator with the role `erase`.
+    Eraser,
 }
 
 /// The specification: the level of a route, and whether it changes the namespace.
@@ -102,6 +104,7 @@ fn rule(route: &Route) -> (Level, bool) {
             "NS/undelete" | "NS/undo" | "NS/snapshots/{name}/restore" | "NS/backups/{name}/restore",
         ) => (Admin, true),
         ("PUT" | "PATCH" | "DELETE", "NS/embeddings/{name}") => (Writer, true),
+        ("POST", "NS/erase") => (Eraser, true),
         ("GET", "NS/model-input") => (Writer, true),
         ("POST", "NS/embeddings/{name}/compare") => (Admin, false),
         ("GET" | "POST", "NS/backups") | ("GET", "NS/backups/{name}/verify") => (Admin, false),
@@ -202,7 +205,9 @@ async fn stage(issuer: &Issuer) -> (Server, Vec<(Level, String)>) {
         (Admin, token("admin:acme-*")),
         (Operator, server.scoped("operator", "admin", &["*"]).await),
         (Operator, token("admin:*")),
-        (Operator, OPERATOR.to_owned()),
+        (Eraser, server.scoped("eraser", "erase", &["*"]).await),
+        (Eraser, token("erase:*")),
+        (Eraser, OPERATOR.to_owned()),
     ];
     (server, callers)
 }

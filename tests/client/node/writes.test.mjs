@@ -205,7 +205,7 @@ test("create_namespace creates an empty namespace, or requires an existing one",
   assert.equal((await absent.schema()).m.type, "float");
 });
 
-test("no-op write options are accepted, and unsupported ones refused", async () => {
+test("no-op write options are accepted, and a late encryption key refused", async () => {
   const ns = context.server.namespace("options");
   const reply = await ns.write({
     upsert_rows: [{ id: 1 }],
@@ -215,7 +215,7 @@ test("no-op write options are accepted, and unsupported ones refused", async () 
   assert.equal(reply.rows_upserted, 1);
   const encryption = { mode: "customer-managed", key_name: "k" };
   const error = await refused(ns.write({ upsert_rows: [{ id: 2 }], encryption }), sdk.BadRequestError);
-  assert.equal(error.error.type, "unsupported");
+  assert.match(error.error.error, /fixed when a namespace is created/);
 });
 
 test("sharding of a write appears in the metadata", async () => {

@@ -5,6 +5,7 @@
 //! `ELACSYM_TEST_FLIPS=all`.
 
 mod embedded;
+mod erased;
 mod followed;
 mod history;
 mod indexed;
@@ -21,7 +22,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use elacsym::format::frame::NEWEST_LEVEL;
-use elacsym::lsm::{load, vector_index};
+use elacsym::lsm::{erasure, load, vector_index};
 use elacsym::types::{NamespaceSchema, position};
 use serde_json::{Value, json};
 
@@ -30,9 +31,9 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 16] = [
+const VERSIONS: [&str; 17] = [
     "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13", "v14", "v15",
-    "v16",
+    "v16", "v17",
 ];
 
 /// The stores from `first` on.
@@ -88,6 +89,10 @@ impl Golden {
         if level >= position::LEVEL {
             steps.extend(followed::steps());
             questions.extend(followed::questions());
+        }
+        if level >= erasure::LEVEL {
+            steps.extend(erased::steps());
+            questions.extend(erased::questions());
         }
         let bucket = Folder::of(&Objects::new());
         bucket.name_it().await;
@@ -457,6 +462,19 @@ fn golden_bucket_is_merged_by_its_notes_of_a_restore_and_an_ended_embedding() {
             }
             let (_, answer) = server.send(&story::everything(noted::NAME)).await;
             assert_eq!(answer["rows"], noted::merged_rows(), "{version}");
+            server.finish().await;
+        });
+    }
+}
+
+#[test]
+fn golden_bucket_refuses_to_restore_what_was_erased() {
+    for version in versions_from("v17") {
+        let bucket = Folder::of(&Golden::read(version).objects);
+        block(async {
+            let server = Server::on(&bucket, 120).await;
+            let (_, answer) = server.send(&erased::restore()).await;
+            assert_eq!(answer["type"], "erased_documents", "{version}");
             server.finish().await;
         });
     }

@@ -36,6 +36,7 @@ enum Kind {
     /// A merge stalls or dies, while the branch changes again and another server merges it.
     MergeRace,
     Undo,
+    Erasure,
     Checkpoint,
     Restore,
     Lifecycle,
@@ -46,7 +47,7 @@ enum Kind {
     Renewal,
 }
 
-const KINDS: [Kind; 14] = [
+const KINDS: [Kind; 15] = [
     Kind::Writes,
     Kind::Collision,
     Kind::Load,
@@ -57,6 +58,7 @@ const KINDS: [Kind; 14] = [
     Kind::Merge,
     Kind::MergeRace,
     Kind::Undo,
+    Kind::Erasure,
     Kind::Checkpoint,
     Kind::Restore,
     Kind::Lifecycle,
@@ -257,6 +259,7 @@ impl Draw<'_> {
             Kind::Merge => self.merge(false),
             Kind::MergeRace => self.merge(true),
             Kind::Undo => self.undo(),
+            Kind::Erasure => self.erasure(),
             Kind::Checkpoint => self.checkpoint(),
             Kind::Restore => self.restore(),
             Kind::Lifecycle => self.lifecycle(),
@@ -467,6 +470,12 @@ impl Draw<'_> {
             until: ends[1],
         };
         self.exposed(action);
+        self.disturb();
+    }
+
+    fn erasure(&mut self) {
+        let ids = self.ids();
+        self.exposed(Action::Erase(ids));
         self.disturb();
     }
 

@@ -4,6 +4,7 @@
 
 mod contents;
 mod embeddings;
+mod erasure;
 mod load;
 mod merge;
 mod namespace;
@@ -12,6 +13,7 @@ mod undo;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use self::contents::{Contents, Documents};
+use self::erasure::Erasures;
 pub(super) use self::namespace::Namespace;
 use self::undo::Selection;
 use super::call::{Action, Call, Edit, Key};
@@ -38,6 +40,8 @@ pub(super) struct Model {
     pub(super) deleted: BTreeMap<String, Namespace>,
     /// Backups by namespace and label.
     pub(super) backups: BTreeMap<(String, String), Contents>,
+    /// The erasures by name, which backups outlive.
+    erasures: BTreeMap<String, Erasures>,
     /// The number of the call that issued each key's secret.
     pub(super) keys: BTreeMap<&'static str, u64>,
     pub(super) read_only: BTreeSet<String>,
@@ -73,6 +77,7 @@ impl Model {
             }
             _ => self.change_data(call, moment),
         };
+        self.refuse_after_erasure(call, &mut outcomes);
         if self.read_only.contains(&call.namespace) {
             if changes_documents(&call.action) {
                 outcomes.clear();
@@ -110,6 +115,11 @@ impl Model {
             Action::Collect => {
                 let namespace = states[0].namespaces.get_mut(&call.namespace);
                 namespace.into_iter().for_each(Namespace::doubt_loads);
+            }
+            Action::Erase(ids) => {
+                return [&[], &ids[..]]
+                    .map(|ids| self.erase(call, ids, false, moment))
+                    .into();
             }
             // An undo voids receipts before it writes.
             Action::Undo { .. } => {
@@ -195,6 +205,7 @@ impl Model {
             Action::Merge { from, on_conflict } => {
                 return self.merge(call, from, *on_conflict, moment);
             }
+            Action::Erase(ids) => return vec![(200, self.erase(call, ids, true, moment))],
             Action::DropAttribute => own.drop_attribute(),
             Action::SetFilterable(on) => own.contents.add_attribute().is_filterable = *on,
             Action::Widen => own.widen(),
@@ -279,6 +290,7 @@ fn changes_documents(action: &Action) -> bool {
         Action::DropAttribute
         | Action::Widen
         | Action::Embedding(..)
+        | Action::Erase(_)
         | Action::Merge { .. }
         | Action::Undo { .. } => true,
         _ => false,

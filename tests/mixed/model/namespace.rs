@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::contents::Contents;
+use super::erasure::Erasures;
 use super::load::LoadState;
 use super::merge::Parent;
 use super::undo::Journal;
@@ -27,6 +28,7 @@ pub(crate) struct Namespace {
     pub(crate) born_in_round: u64,
     pub(crate) contents: Contents,
     pub(crate) snapshots: BTreeMap<String, Contents>,
+    pub(crate) erasures: Erasures,
     pub(super) parent: Option<Parent>,
     pub(super) journal: Journal,
     pub(super) n_drops: u32,
@@ -46,6 +48,7 @@ impl Namespace {
             journal: Journal::new(&contents, moment),
             contents,
             snapshots: BTreeMap::new(),
+            erasures: Erasures::default(),
             parent: None,
             n_drops: 0,
             n_restores: 0,

@@ -20,7 +20,7 @@ object! {
     pub struct KeyRequest<'a> {
         /// The unique name, which logs and document histories show.
         name: Option<String>,
-        /// `read`, `write` or `admin`; each includes the ones before it.
+        /// `read`, `write`, `admin` or `erase`; each includes the ones before it.
         role: Option<String>,
         /// Names, and prefixes such as `acme-*`; `*` is all.
         namespaces: Option<Names>,
@@ -219,7 +219,7 @@ pub struct Keys {
     pub next_cursor: Option<String>,
 }
 
-/// A change to a key, a tenant or an alias.
+/// A change to a key, a tenant or an alias, or an erasure.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AuditEntry {
@@ -242,11 +242,14 @@ pub struct AuditEntry {
     /// The alias afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     alias: Option<AliasView>,
+    /// The number of documents that an erasure deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rows_erased: Option<u64>,
 }
 
 impl From<(u64, AccessEntry)> for AuditEntry {
     fn from((seq, entry): (u64, AccessEntry)) -> Self {
-        let mut alias = None;
+        let (mut alias, mut rows_erased) = (None, None);
         let (target, key, namespace) = match entry.change {
             AccessChange::PutKey(key) => (key.name.clone(), Some(key.into()), None),
             AccessChange::PutTenant(tenant) => {
@@ -259,6 +262,10 @@ impl From<(u64, AccessEntry)> for AuditEntry {
                     previous_namespace: None,
                 });
                 (name, None, None)
+            }
+            AccessChange::Erasure(erasure) => {
+                rows_erased = erasure.rows;
+                (erasure.namespace, None, None)
             }
             AccessChange::RemoveKey(name)
             | AccessChange::RemoveTenant(name)
@@ -273,6 +280,7 @@ impl From<(u64, AccessEntry)> for AuditEntry {
             key,
             namespace,
             alias,
+            rows_erased,
         }
     }
 }

@@ -6,8 +6,10 @@ use crate::engine::Location;
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
 use crate::types::NamespaceName;
-use crate::wire::json::fields::{Explicit, FromJson, Object, object, required};
-use crate::wire::json::reader::{invalid, parse_object, unsupported};
+use crate::types::encryption::Encryption;
+use crate::wire::encryption::EncryptionSettings;
+use crate::wire::json::fields::{Explicit, FromJson, Object, child_path, object, required};
+use crate::wire::json::reader::{invalid, parse_object};
 
 object! {
     /// The source of a copy.
@@ -20,8 +22,8 @@ object! {
         source_region: Option<String>,
         /// The bucket of the source, which `remote.allowed_urls` must allow (extension).
         source_url: Option<String>,
-        /// Only `{"mode": "default"}`.
-        dest_encryption: Option<DefaultEncryption>,
+        /// The encryption of the copy. Defaults to that of the source.
+        dest_encryption: Option<EncryptionSettings>,
     }
 }
 
@@ -30,24 +32,6 @@ object! {
     pub(crate) struct BranchSource {
         /// The namespace to branch.
         source_namespace: Explicit<String>,
-    }
-}
-
-/// The bucket's own encryption.
-#[cfg_attr(
-    feature = "schema",
-    derive(schemars::JsonSchema),
-    schemars(inline, with = "Map<String, Value>")
-)]
-struct DefaultEncryption;
-
-impl FromJson<'_> for DefaultEncryption {
-    fn from_json(path: &str, value: &Value) -> Result<Self> {
-        if *value == serde_json::json!({"mode": "default"}) {
-            Ok(Self)
-        } else {
-            Err(unsupported(format!("`{path}`")))
-        }
     }
 }
 
@@ -84,6 +68,7 @@ pub struct CopyRequest {
     pub location: Location,
     pub api_key: Option<String>,
     pub num_shards: Option<u32>,
+    pub encryption: Option<Encryption>,
 }
 
 /// Leaves out the key.
@@ -122,6 +107,9 @@ impl NameOr<CopySource> {
             },
             api_key: options.source_api_key,
             num_shards: None,
+            encryption: (options.dest_encryption)
+                .map(|settings| settings.parse(&child_path(path, "dest_encryption")))
+                .transpose()?,
         })
     }
 }

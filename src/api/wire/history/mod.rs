@@ -1,4 +1,5 @@
-//! Branches, copies, snapshots, backups, merges and undos. Read `requests.rs` first.
+//! Branches, copies, snapshots, backups, merges, undos and erasures. Read `requests.rs` first.
 
 pub mod copy;
+pub mod erasure;
 pub mod requests;

@@ -30,6 +30,8 @@ object! {
     pub struct SnapshotRestore {
         /// A new namespace, which becomes a branch. Defaults to a restore in place.
         target: Option<String>,
+        /// Whether to go on although documents were erased since, which this may bring back.
+        include_erased: Option<bool>,
     }
 }
 
@@ -52,6 +54,8 @@ object! {
         target: Option<String>,
         /// The bucket that holds the backup, as when it was created.
         destination_url: Option<String>,
+        /// Whether to go on although documents were erased since, which this may bring back.
+        include_erased: Option<bool>,
     }
 }
 
@@ -64,6 +68,8 @@ object! {
         on_conflict: Option<ConflictRule>,
         /// Whether to report the changes and conflicts without writing.
         dry_run: Option<bool>,
+        /// Whether to go on although documents were erased since, which this may bring back.
+        include_erased: Option<bool>,
     }
 }
 
@@ -96,7 +102,7 @@ impl FromJson<'_> for ConflictRule {
 }
 
 /// Reads a body. An empty one has no fields.
-fn read<T: for<'a> Object<'a>>(body: &[u8], meter: &Meter) -> Result<T> {
+pub(super) fn read<T: for<'a> Object<'a>>(body: &[u8], meter: &Meter) -> Result<T> {
     if body.trim_ascii().is_empty() {
         Ok(T::default())
     } else {
@@ -113,9 +119,22 @@ pub fn parse_snapshot(body: &[u8], meter: &Meter) -> Result<String> {
     required(read::<NewSnapshot>(body, meter)?.name, "", "name")
 }
 
-/// Parses the target of a snapshot's restore.
-pub fn parse_snapshot_restore(body: &[u8], meter: &Meter) -> Result<Option<NamespaceName>> {
-    parse_target(read::<SnapshotRestore>(body, meter)?.target)
+/// The options of a restore.
+pub struct Restore {
+    /// The bucket of a backup.
+    pub url: Option<String>,
+    pub target: Option<NamespaceName>,
+    pub includes_erased: bool,
+}
+
+/// Parses the options of a snapshot's restore.
+pub fn parse_snapshot_restore(body: &[u8], meter: &Meter) -> Result<Restore> {
+    let restore: SnapshotRestore = read(body, meter)?;
+    Ok(Restore {
+        url: None,
+        target: parse_target(restore.target)?,
+        includes_erased: restore.include_erased.unwrap_or(false),
+    })
 }
 
 /// Parses the name, the bucket and `full` of a new backup.
@@ -128,23 +147,26 @@ pub fn parse_backup(body: &[u8], meter: &Meter) -> Result<(String, Option<String
     ))
 }
 
-/// Parses the bucket and the target of a backup's restore.
-pub fn parse_backup_restore(
-    body: &[u8],
-    meter: &Meter,
-) -> Result<(Option<String>, Option<NamespaceName>)> {
+/// Parses the options of a backup's restore.
+pub fn parse_backup_restore(body: &[u8], meter: &Meter) -> Result<Restore> {
     let restore: BackupRestore = read(body, meter)?;
-    Ok((restore.destination_url, parse_target(restore.target)?))
+    Ok(Restore {
+        url: restore.destination_url,
+        target: parse_target(restore.target)?,
+        includes_erased: restore.include_erased.unwrap_or(false),
+    })
 }
 
-pub fn parse_merge(body: &[u8], meter: &Meter) -> Result<Merge> {
+/// Parses a merge and its `include_erased`.
+pub fn parse_merge(body: &[u8], meter: &Meter) -> Result<(Merge, bool)> {
     let request: MergeRequest = read(body, meter)?;
-    Ok(Merge {
+    let merge = Merge {
         from: NamespaceName::parse(&required(request.from, "", "from")?)?,
         on_conflict: request.on_conflict.map(|rule| rule.0).unwrap_or_default(),
         dry_run: request.dry_run.unwrap_or(false),
         author: None,
-    })
+    };
+    Ok((merge, request.include_erased.unwrap_or(false)))
 }
 
 pub fn parse_undo(body: &[u8], meter: &Meter) -> Result<Undo> {

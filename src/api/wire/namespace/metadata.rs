@@ -13,6 +13,7 @@ use crate::engine::describe::{Description, NamespacePage};
 use crate::error::{Error, Result};
 use crate::types::json::terms_name;
 use crate::types::{AttributeSchema, DistanceMetric, NamespaceName, NamespaceSchema};
+use crate::wire::encryption::EncryptionView;
 
 /// Default page size.
 const DEFAULT_PAGE_SIZE: usize = 1_000;
@@ -205,7 +206,7 @@ pub struct Metadata {
     approx_row_count: u64,
     /// The creation time in RFC 3339 format.
     created_at: String,
-    encryption: Encryption,
+    encryption: EncryptionView,
     index: IndexProgress,
     /// The time of the last write in RFC 3339 format.
     last_write_at: String,
@@ -224,15 +225,6 @@ pub struct Metadata {
     sharding: Option<ShardingConfig>,
     /// An alias for `last_write_at`.
     updated_at: String,
-}
-
-/// A constant for client compatibility: `{"sse": true}` in v1, `{"mode": "default"}` in v2.
-#[derive(Serialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(untagged)]
-enum Encryption {
-    V1 { sse: bool },
-    V2 { mode: &'static str },
 }
 
 /// The progress of indexing.
@@ -329,8 +321,8 @@ pub fn metadata_view(description: &Description, version: MetadataVersion) -> Met
         approx_row_count: description.rows,
         created_at: description.created_at.to_rfc3339(),
         encryption: match version {
-            MetadataVersion::V1 => Encryption::V1 { sse: true },
-            MetadataVersion::V2 => Encryption::V2 { mode: "default" },
+            MetadataVersion::V1 => EncryptionView::v1(description.encryption_key.as_ref()),
+            MetadataVersion::V2 => EncryptionView::v2(description.encryption_key.as_ref()),
         },
         index: IndexProgress {
             status: if is_updating {

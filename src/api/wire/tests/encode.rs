@@ -200,6 +200,7 @@ fn description() -> Description {
     (searchable_attribute.regex, searchable_attribute.glob) = (true, true);
     Description {
         positions: Default::default(),
+        encryption_key: None,
         settings: Settings::default(),
         schema: Arc::new(schema),
         rows: 2,

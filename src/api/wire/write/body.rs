@@ -14,14 +14,16 @@ use crate::error::{Error, Result};
 use crate::runtime::Meter;
 use crate::types::DistanceMetric;
 use crate::types::document::{Document, RawValue};
+use crate::types::encryption::Encryption;
 use crate::types::write::{CreateMode, DeleteByFilter, DocumentChanges, PatchByFilter, WriteBatch};
+use crate::wire::encryption::EncryptionSettings;
 use crate::wire::history::copy::{BranchSource, CopySource, Fork, NameOr};
 use crate::wire::json::common::{FilterExpr, Keyword, Ttl};
 use crate::wire::json::fields::{Object, object};
 use crate::wire::json::other_names;
 use crate::wire::json::reader as json;
 use crate::wire::json::reader::{
-    KeySet, Name, Scope, Step, unknown_field, unknown_field_suggesting, unsupported,
+    KeySet, Name, Scope, Step, unknown_field, unknown_field_suggesting,
 };
 use crate::wire::json::value::Names;
 use crate::wire::namespace::schema::SchemaUpdate;
@@ -56,12 +58,14 @@ object! {
         ttl_seconds: Option<Ttl>,
         /// The position in an outside source that commits with this write (extension).
         position: Option<PositionMove>,
-        /// Creates the namespace as a copy of another. Excludes all other fields but `sharding`.
+        /// Creates the namespace as a copy of another. Excludes all other fields but `sharding` and `encryption`.
         copy_from_namespace: Option<NameOr<CopySource>>,
         /// Creates the namespace as a branch of another, without copying data. Excludes all other fields.
         branch_from_namespace: Option<NameOr<BranchSource>>,
         /// Shards a namespace that has no number of shards yet. Another number is refused.
         sharding: Option<ShardSettings>,
+        /// The encryption that a new namespace gets. An existing one must have it already.
+        encryption: Option<EncryptionSettings>,
         /// Has no effect: backpressure always applies.
         disable_backpressure: Option<bool>,
         @streamed {
@@ -86,9 +90,6 @@ object! {
 
 const COPY_FIELD: &str = "copy_from_namespace";
 const BRANCH_FIELD: &str = "branch_from_namespace";
-
-/// API fields that this version rejects as unsupported.
-const UNSUPPORTED_FIELDS: [&str; 1] = ["encryption"];
 
 /// The request in the body of a write.
 #[derive(Debug)]
@@ -126,6 +127,14 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
         (Some(copy), None) => {
             let mut copy = copy.into_copy(COPY_FIELD)?;
             copy.num_shards = num_shards(fields.sharding.take())?;
+            copy.encryption = match (copy.encryption, fields.take_encryption()?) {
+                (Some(inner), Some(outer)) if inner != outer => {
+                    return Err(Error::invalid(
+                        "expected `dest_encryption` or `encryption`, found two that differ",
+                    ));
+                }
+                (inner, outer) => inner.or(outer),
+            };
             (COPY_FIELD, Fork::Copy(copy))
         }
         (None, Some(_)) if fields.sharding.is_some() => {
@@ -133,7 +142,17 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
                 "a branch has the `sharding` of its source: change it by updating the metadata",
             ));
         }
-        (None, Some(branch)) => (BRANCH_FIELD, Fork::Branch(branch.into_name(BRANCH_FIELD)?)),
+        (None, Some(branch)) => {
+            if matches!(
+                fields.take_encryption()?,
+                Some(Encryption::CustomerManaged(_))
+            ) {
+                return Err(Error::invalid(
+                    "a branch has the `encryption` of its source: for another key, copy it with `dest_encryption`",
+                ));
+            }
+            (BRANCH_FIELD, Fork::Branch(branch.into_name(BRANCH_FIELD)?))
+        }
         (Some(_), Some(_)) => {
             return Err(Error::invalid(format!(
                 "expected `{COPY_FIELD}` or `{BRANCH_FIELD}`, found both"
@@ -179,7 +198,7 @@ pub fn build_write(
         deletes: (!deletes.is_empty()).then_some(deletes),
         bytes: 0,
     };
-    documents.into_batch(options.clone())
+    documents.into_batch(options)
 }
 
 /// The documents of a write that did not come as JSON. `None` stands for an absent field.
@@ -194,17 +213,12 @@ pub struct WriteDocuments {
 
 impl WriteDocuments {
     /// Builds the write from them and its other fields. Errors: as [`parse_write`].
-    pub fn into_batch(self, mut options: Map<String, Value>) -> Result<WriteBatch> {
-        for name in UNSUPPORTED_FIELDS {
-            options
-                .remove(name)
-                .map_or(Ok(()), |value| reject_unsupported(name, &value))?;
-        }
+    pub fn into_batch(self, options: &Map<String, Value>) -> Result<WriteBatch> {
         let fields = Write {
             upsert_rows: self.upserts,
             patch_rows: self.patches,
             deletes: self.deletes,
-            ..Write::read("", &options)?
+            ..Write::read("", options)?
         };
         if fields.copy_from_namespace.is_some() || fields.branch_from_namespace.is_some() {
             return Err(Error::invalid(
@@ -216,6 +230,13 @@ impl WriteDocuments {
 }
 
 impl Write {
+    fn take_encryption(&mut self) -> Result<Option<Encryption>> {
+        let settings = self.encryption.take();
+        settings
+            .map(|settings| settings.parse("encryption"))
+            .transpose()
+    }
+
     fn changes_anything(&self) -> bool {
         let documents = [
             &self.upsert_rows,
@@ -235,7 +256,8 @@ impl Write {
 }
 
 /// Builds the batch and validates constraints across fields.
-fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
+fn into_batch(mut fields: Write, body_bytes: usize) -> Result<WriteBatch> {
+    let encryption = fields.take_encryption()?;
     let changes = DocumentChanges {
         upserts: rows_or_columns("upsert", fields.upsert_rows, fields.upsert_columns)?,
         patches: rows_or_columns("patch", fields.patch_rows, fields.patch_columns)?,
@@ -262,6 +284,7 @@ fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
         num_shards: num_shards(fields.sharding)?,
         ttl_seconds: fields.ttl_seconds.map(|ttl| ttl.0),
         position: fields.position.map(PositionMove::into_change).transpose()?,
+        encryption,
         ..changes.into()
     };
     let changes = batch.documents();
@@ -357,10 +380,6 @@ impl<'de> Visitor<'de> for Body<'_> {
                     let value = json::next_tree(scope, &mut map)?;
                     scope.to_serde_result(fields.set("", field, &value))?;
                 }
-                field if UNSUPPORTED_FIELDS.contains(&field) => {
-                    let value = json::next_tree(scope, &mut map)?;
-                    scope.to_serde_result(reject_unsupported(field, &value))?;
-                }
                 _ => return Err(scope.refuse(unknown_write_field(&name))),
             }
         }
@@ -391,18 +410,5 @@ fn unknown_write_field(name: &str) -> Error {
     if let Some(form) = other_names::suggest_for_write(name) {
         return unknown_field_suggesting(name, form);
     }
-    let field_names: Vec<&str> = Write::names()
-        .into_iter()
-        .chain(UNSUPPORTED_FIELDS)
-        .collect();
-    unknown_field(name, &field_names)
-}
-
-/// Rejects an unsupported field unless it asks for the default.
-fn reject_unsupported(name: &str, value: &Value) -> Result<()> {
-    match name {
-        _ if value.is_null() => Ok(()),
-        "encryption" if *value == serde_json::json!({"mode": "default"}) => Ok(()),
-        _ => Err(unsupported(format!("`{name}`"))),
-    }
+    unknown_field(name, &Write::names())
 }

@@ -22,6 +22,7 @@ use self::job::{BackfillJob, running_backfills};
 use self::places::Places;
 use super::Jobs;
 use crate::boxed;
+use crate::namespace::Namespace;
 use crate::runtime::clock::sleep_ms;
 
 /// The least time between two searches of the open namespaces for work, milliseconds.
@@ -53,6 +54,19 @@ impl Jobs {
             let work = futures::future::join(load, self.run_backfills());
             select(pin!(self.shared.shutdown.triggered()), pin!(work)).await;
         }
+    }
+
+    /// Runs the backfills of one namespace until they end or the engine drains. Returns whether it had any.
+    pub(super) async fn finish_backfills(&self, namespace: &Arc<Namespace>) -> bool {
+        let (view, places, mut has_run) = (namespace.view(), Places::new(), false);
+        for (target, embedding) in running_backfills(&view.state) {
+            if self.shared.models.embedder(&embedding.model).is_ok() {
+                let job = BackfillJob::new(&self.catalog, &places, Arc::clone(namespace), target);
+                select(pin!(self.shared.shutdown.triggered()), pin!(job.run())).await;
+                has_run = true;
+            }
+        }
+        has_run
     }
 
     async fn run_backfills(&self) {

@@ -6,7 +6,7 @@
 mod shared;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, TryFutureExt};
@@ -18,8 +18,9 @@ use crate::catalog::Catalog;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::history::backup::BackupReport;
 use crate::history::iceberg;
-use crate::history::{CopyReport, MergeReport, UndoReport};
+use crate::history::{CopyReport, ErasureReport, MergeReport, UndoReport};
 use crate::maintain::CompactionReport;
+use crate::maintain::erasure::ErasureProgress;
 use crate::namespace::NodeState;
 use crate::namespace::inherit_creation_guard;
 use crate::telemetry::Span;
@@ -56,6 +57,8 @@ pub enum Report {
     Merge(MergeReport),
     /// An undo.
     Undo(UndoReport),
+    /// An erasure.
+    Erasure(ErasureReport),
 }
 
 /// Work that may outlast its request.
@@ -67,6 +70,8 @@ pub struct Operation {
     pub is_compaction: bool,
     /// Start time, by this node's clock.
     pub began_at: Timestamp,
+    /// The progress, if it is an erasure.
+    pub progress: OnceLock<Arc<ErasureProgress>>,
     ended: Shared<BoxFuture<'static, Arc<OperationOutcome>>>,
 }
 
@@ -141,6 +146,7 @@ impl OperationList {
             namespace: namespace.clone(),
             is_compaction,
             began_at,
+            progress: OnceLock::new(),
             ended: ended.boxed().shared(),
         });
         operations.push_back(Arc::clone(&operation));

@@ -28,6 +28,13 @@ impl Operations {
         let Some(server) = self.shared.fleet.get().map(|fleet| fleet.record.id) else {
             return;
         };
+        if !self.shared.works_in_background() {
+            // The process may be gone before the first poll.
+            operation.ended().await;
+            self.store_status(server, &operation, true, render(&operation))
+                .await;
+            return;
+        }
         let (operations, ending) = (self.clone(), Arc::clone(&operation));
         self.shared.tasks.spawn(async move {
             ending.ended().await;

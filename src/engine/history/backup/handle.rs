@@ -10,8 +10,7 @@ use crate::error::{Code, Result};
 use crate::format::backup::Backup;
 use crate::history::{self, Access, CopyReport, Source};
 use crate::maintain;
-use crate::namespace::HistoryBudget;
-use crate::namespace::NodeState;
+use crate::namespace::{HistoryBudget, Namespace, NodeState};
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::BackupOperation;
 use crate::types::id::validate_name;
@@ -29,6 +28,7 @@ const INTERVAL_JITTER_DIVISOR: u64 = 10;
 pub struct Backups {
     shared: Arc<NodeState>,
     catalog: Arc<Catalog>,
+    includes_erased: bool,
 }
 
 impl Backups {
@@ -36,6 +36,16 @@ impl Backups {
         Self {
             shared: Arc::clone(&catalog.shared),
             catalog: Arc::clone(catalog),
+            includes_erased: false,
+        }
+    }
+
+    /// Returns a handle whose restores may, or may not, bring back erased documents.
+    #[must_use]
+    pub fn including_erased(&self, includes_erased: bool) -> Self {
+        Self {
+            includes_erased,
+            ..self.clone()
         }
     }
 
@@ -74,10 +84,11 @@ impl Backups {
                 Some(history_room) => Some(self.backup_quota(name, history_room).await?),
                 None => None,
             };
-            let create = |namespace| {
+            let create = |namespace: Arc<Namespace>| {
                 let quota = quota.clone();
                 let (repository, backup) = (Arc::clone(&repository), backup.to_owned());
                 async move {
+                    let repository = repository.for_namespace(&namespace).await?;
                     let report = repository
                         .create(&namespace, &backup, is_full, quota.as_ref())
                         .await;
@@ -224,30 +235,36 @@ impl Backups {
     ) -> Result<CopyReport> {
         let restoration = async {
             validate_name("backup", backup)?;
-            let (_, capture) = self
-                .repository(name, url, Access::Read)
-                .await?
-                .open(backup)
-                .await?;
+            let repository = self.repository(name, url, Access::Read).await?;
+            let (record, capture) = repository.open(backup).await?;
             let (source, target) = (Source::Backup(capture), target.unwrap_or(name).clone());
             let existing_target = if target == *name {
                 self.catalog.open_live(name).await.map(Some)
             } else {
                 Ok(None)
             };
+            if !self.includes_erased {
+                repository.check_unerased(backup, &record).await?;
+            }
             let catalog = Arc::clone(&self.catalog);
             match existing_target {
                 Ok(Some(namespace)) => {
+                    // The commit also refuses an erasure that has no marker yet.
+                    let seq = match record.namespace == namespace.id() {
+                        true => record.seq,
+                        false => namespace.view().seq,
+                    };
+                    let limit = (!self.includes_erased).then_some(seq);
                     self.catalog
-                        .detach(async move { history::copy_over(&namespace, &source).await })
+                        .detach(async move { history::copy_over(&namespace, &source, limit).await })
                         .await
                 }
                 Err(error) if error.code() != Code::NamespaceNotFound => Err(error),
                 Ok(None) | Err(_) => {
                     self.catalog
-                        .detach(
-                            async move { history::copy_to_new(&catalog, &target, &source).await },
-                        )
+                        .detach(async move {
+                            history::copy_to_new(&catalog, &target, &source, None).await
+                        })
                         .await
                 }
             }
@@ -301,16 +318,8 @@ impl Backups {
                 .list(&options.prefix, start_after.as_ref(), NAMES_PER_PAGE)
                 .await?;
             for name in page.names.iter().take_while(|_| self.shared.is_ready()) {
-                match self.back_up_if_changed(name, &backup).await {
-                    Err(error)
-                        if !matches!(
-                            error.code(),
-                            Code::BackupExists | Code::BackupNotFound | Code::NamespaceNotFound
-                        ) =>
-                    {
-                        tracing::warn!(namespace = %name, error = %error.chain(), "scheduled backup failed");
-                    }
-                    _ => {}
+                if let Err(error) = without_races(self.back_up_if_changed(name, &backup).await) {
+                    tracing::warn!(namespace = %name, error = %error.chain(), "scheduled backup failed");
                 }
             }
             start_after = page.next_after.filter(|_| self.shared.is_ready());
@@ -318,6 +327,16 @@ impl Backups {
                 return Ok(());
             }
         }
+    }
+
+    /// Does for one namespace what `back_up_all` does, if the schedule covers it. Errors: as `create`.
+    pub(crate) async fn back_up_if_scheduled(&self, name: &NamespaceName) -> Result<()> {
+        let options = &self.shared.options.backup;
+        if options.interval_ms == 0 || !name.as_str().starts_with(&options.prefix) {
+            return Ok(());
+        }
+        let backup = scheduled_name(self.shared.clock.now(), options.interval_ms);
+        without_races(self.back_up_if_changed(name, &backup).await)
     }
 
     async fn back_up_if_changed(&self, name: &NamespaceName, backup: &str) -> Result<()> {
@@ -362,12 +381,7 @@ impl Backups {
         url: Option<&str>,
         access: Access,
     ) -> Result<Repository> {
-        let url = url.or(self.shared.options.backup.url.as_deref());
-        Ok(Repository::new(
-            &self.shared,
-            history::open_bucket(&self.shared, url, access).await?,
-            name,
-        ))
+        Repository::at(&self.shared, name, url, access).await
     }
 
     fn count_backup<T>(&self, operation: BackupOperation, outcome: Result<T>) -> Result<T> {
@@ -377,6 +391,14 @@ impl Backups {
             .count_backup(operation, outcome.as_ref().err());
         outcome
     }
+}
+
+/// Ignores that another server did the same work, or that the namespace was deleted.
+fn without_races(outcome: Result<()>) -> Result<()> {
+    outcome.or_else(|error| match error.code() {
+        Code::BackupExists | Code::BackupNotFound | Code::NamespaceNotFound => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// The name of the scheduled backups of the interval around `now`, the same on all servers: `auto-20260301T000000Z`.

@@ -2,6 +2,7 @@
 //!
 //! The steps are the manifest, the files, the record. Read `sweep.rs` for the deletion of shared files.
 
+mod erasures;
 mod handle;
 mod quota;
 mod sweep;
@@ -14,6 +15,7 @@ use futures::stream::{self, StreamExt};
 
 pub use self::handle::Backups;
 pub(crate) use self::quota::BackupQuota;
+use super::Access;
 use super::source::{
     Capture, ContentId, Source, Transfer, TransferRestarts, content_id, for_each_file,
     lost_file_error, read_file,
@@ -21,9 +23,10 @@ use super::source::{
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::backup::{Backup, BackupKeys, BackupManifest};
 use crate::format::record;
-use crate::lsm::Checkpoint;
 use crate::lsm::entry::Id16;
+use crate::lsm::{Checkpoint, settings};
 use crate::namespace::{Namespace, NodeState, is_missing};
+use crate::store::encryption::{KeyLayer, check_key};
 use crate::store::{Bucket, Ownership, create_once, read_decoded};
 use crate::types::lock::Mutex;
 use crate::types::{NamespaceName, ObjectRef};
@@ -76,6 +79,31 @@ impl Repository {
             namespace: namespace.clone(),
             keys: BackupKeys::new(namespace),
         }
+    }
+
+    /// Opens the backups of a name at a URL, or else in the default destination. Errors: as `open_bucket`.
+    pub(crate) async fn at(
+        shared: &Arc<NodeState>,
+        namespace: &NamespaceName,
+        url: Option<&str>,
+        access: Access,
+    ) -> Result<Self> {
+        let url = url.or(shared.options.backup.url.as_deref());
+        let bucket = super::open_bucket(shared, url, access).await?;
+        Ok(Self::new(shared, bucket, namespace))
+    }
+
+    /// Returns the repository that writes under the key of a namespace, if that has one. Errors: as `check_key`.
+    async fn for_namespace(&self, namespace: &Namespace) -> Result<Self> {
+        let mut bucket = Arc::clone(&self.bucket);
+        if let Some(key) = namespace.view().state.encryption_key() {
+            let probe_key = crate::format::path::probe(self.shared.entropy.next_u128());
+            let check = check_key(&*bucket, &key, &probe_key).await;
+            check.map_err(|error| error.within("the destination of the backup"))?;
+            let (inner, key) = (bucket, Arc::new(key));
+            bucket = Arc::new(KeyLayer { inner, key });
+        }
+        Ok(Self::new(&self.shared, bucket, &self.namespace))
     }
 
     /// Lists the records. Errors: `Unavailable`.
@@ -245,7 +273,7 @@ impl Repository {
         let (mut transfer, mut base) = if is_full {
             (Transfer::default(), None)
         } else {
-            self.load_previous_backup().await?
+            self.load_previous_backup(namespace).await?
         };
         loop {
             let (capture, created_at) =
@@ -311,7 +339,10 @@ impl Repository {
     }
 
     /// The files of the newest backup, not yet verified, and the id of its manifest.
-    async fn load_previous_backup(&self) -> Result<(Transfer, Option<Id16>)> {
+    async fn load_previous_backup(
+        &self,
+        namespace: &Namespace,
+    ) -> Result<(Transfer, Option<Id16>)> {
         let mut transfer = Transfer::default();
         let Some((name, _)) = self.list().await?.backups.pop() else {
             return Ok((transfer, None));
@@ -319,6 +350,12 @@ impl Repository {
         let Some((backup, capture)) = self.open_if_usable(&name).await? else {
             return Ok((transfer, None));
         };
+        // An earlier namespace of this name may have had another key.
+        if settings::encryption_key(&capture.checkpoint.config)
+            != namespace.view().state.encryption_key()
+        {
+            return Ok((transfer, None));
+        }
         let files = capture.checkpoint.objects();
         transfer
             .present_keys
@@ -444,5 +481,8 @@ impl Repository {
 /// Whether an error concerns a backup rather than access to its bucket.
 fn is_unusable(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Corrupted | ErrorKind::NotFound)
-        || error.code() == Code::UnknownFormat
+        || matches!(
+            error.code(),
+            Code::UnknownFormat | Code::EncryptionKeyUnavailable
+        )
 }

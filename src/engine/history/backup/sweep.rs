@@ -18,7 +18,7 @@ const ABANDONED_AGE_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 
 impl Repository {
     /// Runs one pass. It ends early if a backup is created or deleted meanwhile, which runs a pass of its own.
-    pub(super) async fn sweep(&self) -> Result<()> {
+    pub(crate) async fn sweep(&self) -> Result<()> {
         let files = self.bucket.list(&self.keys.files(), None, None).await?;
         let mut garbage: BTreeSet<String> = files.into_iter().map(|object| object.key).collect();
         let manifests = self

@@ -241,12 +241,7 @@ async fn run_manual(
         let Some((&scope, later_scopes)) = scopes.split_first() else {
             break;
         };
-        let outcome = {
-            let permit = namespace.shared.job_permits.compactions.acquire().await;
-            let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
-            compact_next(namespace, scope).await
-        };
-        match outcome {
+        match compact_in_turn(namespace, scope).await {
             Ok(CompactionOutcome::Done {
                 reason: trigger,
                 removed,
@@ -290,6 +285,22 @@ async fn run_manual(
         segments_after: namespace.view().state.segments.len() as u64,
         duration_ms: now.saturating_sub(began_ms),
     })
+}
+
+/// Runs one merge of a scope, and waits for no other worker's claim. Returns whether there was one. Errors: as `compact`.
+pub(super) async fn merge_once(namespace: &Arc<Namespace>, scope: CompactionScope) -> Result<bool> {
+    let outcome = compact_in_turn(namespace, scope).await;
+    let outcome = outcome.inspect_err(|error| record_compaction_failure(namespace, error))?;
+    Ok(matches!(outcome, CompactionOutcome::Done { .. }))
+}
+
+async fn compact_in_turn(
+    namespace: &Arc<Namespace>,
+    scope: CompactionScope,
+) -> Result<CompactionOutcome> {
+    let permit = namespace.shared.job_permits.compactions.acquire().await;
+    let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
+    compact_next(namespace, scope).await
 }
 
 /// Runs the highest-priority merge.

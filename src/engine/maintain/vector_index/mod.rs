@@ -37,10 +37,11 @@ use crate::fleet::messages::DelegatedJob;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::vector_policy::{self, IndexJob};
-use crate::lsm::{Entry, SegmentId, State};
+use crate::lsm::{Entry, SegmentId, State, VectorIndex};
 use crate::namespace::{Namespace, View, not_found};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::shutdown::Shutdown;
+use crate::types::WalSeq;
 
 pub(super) use self::moved_rows::MovedRows;
 pub(crate) use self::tree::{run_task, run_task_for_peer};
@@ -197,6 +198,36 @@ async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<b
     if vector_policy::pick_build(&namespace.view().state, sizes, |_| true).is_none() {
         return Ok(false);
     }
+    let pick = |state: &State, is_available: &dyn Fn(SegmentId) -> bool| {
+        vector_policy::pick_build(state, sizes, is_available)
+    };
+    Ok(build_picked(namespace, reason, &pick).await?.is_some())
+}
+
+/// Builds an index again from its live rows alone. Returns the claim of the new one; `None` if they are too few, or are being merged.
+pub(super) async fn retrain(
+    namespace: &Arc<Namespace>,
+    index: &Arc<VectorIndex>,
+) -> Result<Option<WalSeq>> {
+    let min_rows = namespace.shared.options.vector_index.min_rows;
+    let pick = |state: &State, is_available: &dyn Fn(SegmentId) -> bool| {
+        vector_policy::retraining(state, index, min_rows)
+            .filter(|job| job.inputs.iter().all(|id| is_available(*id)))
+    };
+    build_picked(namespace, BuildReason::Request, &pick).await
+}
+
+/// The choice of a build in a state, among the segments that pass a test.
+type Pick<'a> = dyn Fn(&State, &dyn Fn(SegmentId) -> bool) -> Option<IndexJob> + Sync + 'a;
+
+/// Claims and runs the build that `pick` chooses, and returns its claim.
+#[boxed]
+async fn build_picked(
+    namespace: &Arc<Namespace>,
+    reason: BuildReason,
+    pick: &Pick<'_>,
+) -> Result<Option<WalSeq>> {
+    let shared = &namespace.shared;
     let stop = &match reason {
         BuildReason::Background | BuildReason::Request => shared.shutdown.clone(),
         BuildReason::Repair => Shutdown::new(),
@@ -208,17 +239,17 @@ async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<b
     };
     // A load may have begun during the wait for the permit, and needs the slot after each of its claims.
     if reason == BuildReason::Background && namespace.compactor.is_paused() {
-        return Ok(false);
+        return Ok(None);
     }
     let skipped_segments = unreadable_segments(namespace);
     let pick = |state: &State| {
         let is_available = |id| !state.is_merging(id) && !skipped_segments.contains(&id);
-        vector_policy::pick_build(state, sizes, is_available)
+        pick(state, &is_available)
     };
     let SegmentClaim::Ours(running_claim, view, job) =
         claim_segments(namespace, pick, |job: &IndexJob| &job.inputs).await?
     else {
-        return Ok(false);
+        return Ok(None);
     };
     let (claim, began_ms) = (running_claim.seq, shared.clock.monotonic_ms());
     let (state, BuildWork { rows, is_append }) =
@@ -240,7 +271,7 @@ async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<b
     metrics.rows_total.inc_by(rows);
     metrics.appends_total.inc_by(is_append.into());
     tracing::info!(namespace = %namespace.name, rows, is_append, elapsed_ms, "vector index built");
-    Ok(true)
+    Ok(Some(claim))
 }
 
 /// Drops the index that has a file which was found corrupt or missing. Returns `false` if no index has it any more.
@@ -258,7 +289,7 @@ pub(super) async fn drop_damaged_index(namespace: &Arc<Namespace>, file_key: &st
 }
 
 /// Drops the index whose key `find` returns for the newest state, if any.
-async fn drop_index(
+pub(super) async fn drop_index(
     namespace: &Arc<Namespace>,
     find: impl Fn(&State) -> Option<String> + Send + Sync,
 ) -> Result<bool> {

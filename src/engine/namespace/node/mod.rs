@@ -1,8 +1,10 @@
 //! The state that all namespaces of a node share: the store, caches, permits and health.
 
 mod admission;
+mod clearing;
 mod creation;
 mod growth;
+mod keys;
 mod ledger;
 mod memory_indexes;
 mod quarantine;
@@ -18,10 +20,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 
 use self::admission::Admission;
 use self::growth::GrowthBudget;
+use self::keys::{Keys, KeysLayer};
 use self::ledger::{Ledger, LedgerLayer};
 use self::memory_indexes::{MemoryIndexLayer, MemoryIndexes};
 use self::quarantine::{Quarantine, UnreadableNamespaces};
@@ -46,8 +49,8 @@ use crate::runtime::compute::ComputePool;
 use crate::runtime::shutdown::Shutdown;
 use crate::runtime::tasks::Tasks;
 use crate::segment::{IndexStorage, SegmentReader, missing};
-use crate::store::cache::{BlockCache, CacheLimits, Disk};
-use crate::store::{Bucket, GetOutcome, read_verified};
+use crate::store::cache::{BlockCache, CacheLimits, ClearStamp, Disk};
+use crate::store::{Bucket, GetOutcome, Provider, read_verified};
 use crate::telemetry::Span;
 use crate::telemetry::metrics::Metrics;
 use crate::types::{Clock, Entropy, NamespaceId, NamespaceName, ObjectRef, Timestamp};
@@ -106,10 +109,13 @@ pub(crate) struct NodeState {
     pub(crate) options: EngineOptions,
     pub(crate) quotas: NodeQuotas,
     pub(crate) ledger: Arc<Ledger>,
+    pub(crate) keys: Arc<Keys>,
     /// Historical views kept for pagination.
     pub(crate) past_views: PastViews,
     /// Blocks of segments.
     pub(crate) cache: Arc<BlockCache>,
+    /// The last clearing of the caches. Locked while one runs.
+    cache_stamp: AsyncMutex<ClearStamp>,
     /// Triggered when the node drains. No background work starts after that.
     pub(crate) shutdown: Shutdown,
     pub(crate) query_state: QueryState,
@@ -173,14 +179,32 @@ impl NodeState {
     pub(crate) fn new(world: World, options: EngineOptions) -> Self {
         let ledger = Arc::<Ledger>::default();
         let store_health = StoreHealth::default();
+        let keys = Arc::<Keys>::default();
+        // No other store takes a customer's key.
+        let keyed_bucket: Arc<dyn Bucket> = match world.bucket.provider() {
+            Some(Provider::S3) => Arc::new(KeysLayer {
+                wrapped_bucket: world.bucket,
+                keys: Arc::clone(&keys),
+            }),
+            _ => world.bucket,
+        };
         let bucket: Arc<dyn Bucket> = Arc::new(MemoryIndexLayer {
             wrapped_bucket: Arc::new(LedgerLayer {
-                wrapped_bucket: world.bucket,
+                wrapped_bucket: keyed_bucket,
                 ledger: Arc::clone(&ledger),
             }),
             indexes: Arc::clone(&store_health.memory_indexes),
         });
         let cache_metrics = world.metrics.cache.clone();
+        let cache = BlockCache::new(
+            Arc::clone(&bucket),
+            world.disk,
+            CacheLimits::of_total(options.cache_bytes).with_work(options.query_bytes),
+            cache_metrics.clone(),
+        );
+        // A revoked key could not take back what lies on the disk.
+        let known_keys = Arc::clone(&keys);
+        cache.restrict_disk(Box::new(move |object| !known_keys.is_encrypted(object)));
         let model_context = ModelContext {
             clock: Arc::clone(&world.clock),
             entropy: Arc::clone(&world.entropy),
@@ -190,7 +214,7 @@ impl NodeState {
         };
         Self {
             models: Models::new(&options.models, model_context),
-            bucket: Arc::clone(&bucket),
+            bucket,
             clock: world.clock,
             entropy: world.entropy,
             compute: world.compute,
@@ -199,17 +223,14 @@ impl NodeState {
             fleet: OnceLock::new(),
             query_state: QueryState {
                 admission: Admission::new(&options),
-                results: ResultCache::new(options.result_cache_bytes, cache_metrics.clone()),
+                results: ResultCache::new(options.result_cache_bytes, cache_metrics),
                 recall_sample: Arc::default(),
                 recall_floor: Arc::default(),
                 warmup_passes: WarmupPasses::default(),
             },
-            cache: Arc::new(BlockCache::new(
-                Arc::clone(&bucket),
-                world.disk,
-                CacheLimits::of_total(options.cache_bytes).with_work(options.query_bytes),
-                cache_metrics,
-            )),
+            cache_stamp: AsyncMutex::new(cache.disk_stamp()),
+            cache: Arc::new(cache),
+            keys,
             shutdown: Shutdown::new(),
             quotas: NodeQuotas::default(),
             ledger,
@@ -233,6 +254,11 @@ impl NodeState {
     /// Whether the node accepts requests. False while draining.
     pub(crate) fn is_ready(&self) -> bool {
         !self.shutdown.is_triggered()
+    }
+
+    /// Whether the node may start work that no request waits for.
+    pub(crate) fn works_in_background(&self) -> bool {
+        !self.options.scales_to_zero
     }
 
     /// Sleeps until the next tick of a periodic job. Cancel safe.
@@ -273,6 +299,7 @@ impl NodeState {
     /// Prefetches the footers of up to `PREFETCHED_SEGMENTS_MAX` segments, and the vector indexes that a query will search. Errors are
     /// left to later reads. Cancel safe.
     pub(crate) async fn open_segments(&self, state: &State, prefetch: &Prefetch) {
+        self.keys.note_files(state);
         let mut reads: Vec<BoxFuture<'static, ()>> = Vec::new();
         for reader in self.index_storage().readers(state, &[]) {
             if prefetch.opens(&reader, state) {
@@ -307,7 +334,9 @@ impl NodeState {
         }
         let decode_keeping_bytes = |bytes: Bytes| {
             let decoded_object = verify_and_decode(bytes.clone())?;
-            self.cache.keep_source(file.hash, 0, &bytes);
+            if self.cache.may_keep_on_disk(&file.path) {
+                self.cache.keep_source(file.hash, 0, &bytes);
+            }
             Ok(decoded_object)
         };
         let read_result = read_verified(

@@ -241,6 +241,9 @@ impl Checker<'_> {
             return Ok(None);
         };
         self.count(&key, object.bytes.len());
+        if codec::is_erased(&object.bytes) {
+            return Ok(None);
+        }
         let decode_result = codec::decode(&key, &object.bytes).and_then(|slot| {
             let header = &slot.header;
             if header.slot == slot_name && seq.is_none_or(|seq| seq == header.seq) {

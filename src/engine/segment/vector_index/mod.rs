@@ -172,7 +172,9 @@ impl IndexStorage {
         let verify = |bytes: Bytes| verify_object(file, &bytes).map(|()| bytes);
         let read = read_verified(&file.path, || self.bucket.get(&file.path), verify).await?;
         let bytes = read.found().ok_or_else(|| missing(&file.path))?;
-        self.cache.keep_source(name, 0, &bytes);
+        if self.cache.may_keep_on_disk(&file.path) {
+            self.cache.keep_source(name, 0, &bytes);
+        }
         Ok(bytes)
     }
 }

@@ -80,6 +80,7 @@ class AsyncNamespace:
     delete_snapshot = awaitable(Namespace.delete_snapshot)
     history = awaitable(Namespace.history)
     undo = awaitable(Namespace.undo)
+    erase = awaitable(Namespace.erase)
     embeddings = awaitable(Namespace.embeddings)
     add_embedding = awaitable(Namespace.add_embedding)
     update_embedding = awaitable(Namespace.update_embedding)

@@ -192,10 +192,16 @@ class Namespace(_native.Namespace):
         return Record(self._call("GET", self._path("operations", token), None, timeout))
 
     def merge(
-        self, branch: str, *, on_conflict: str | None = None, dry_run: bool = False, timeout: float | None = None
+        self,
+        branch: str,
+        *,
+        on_conflict: str | None = None,
+        dry_run: bool = False,
+        include_erased: bool | None = None,
+        timeout: float | None = None,
     ) -> Record:
         """Applies the changes of a branch to this namespace, its source."""
-        body = {"from": branch, **without_none(on_conflict=on_conflict, dry_run=dry_run)}
+        body = {"from": branch, **without_none(on_conflict=on_conflict, dry_run=dry_run, include_erased=include_erased)}
         return Record(self._complete(self._path("merge"), body, timeout))
 
     def create_snapshot(self, name: str) -> Record:
@@ -205,9 +211,12 @@ class Namespace(_native.Namespace):
     def snapshots(self) -> list[Record]:
         return [Record(fields) for fields in self._call("GET", self._path("snapshots"))["snapshots"]]
 
-    def restore_snapshot(self, name: str, *, target: str | None = None, timeout: float | None = None) -> Record:
+    def restore_snapshot(
+        self, name: str, *, target: str | None = None, include_erased: bool | None = None, timeout: float | None = None
+    ) -> Record:
         """Replaces all documents with those of a snapshot, or makes a branch `target` of them."""
-        return Record(self._complete(self._path("snapshots", name, "restore"), without_none(target=target), timeout))
+        body = without_none(target=target, include_erased=include_erased)
+        return Record(self._complete(self._path("snapshots", name, "restore"), body, timeout))
 
     def delete_snapshot(self, name: str) -> Record:
         return Record(self._call("DELETE", self._path("snapshots", name)))
@@ -229,6 +238,10 @@ class Namespace(_native.Namespace):
         """Takes back the writes of a span of the log, of an API key, or both."""
         body = without_none(since=since, until=until, key=key, dry_run=dry_run)
         return Record(self._complete(self._path("undo"), body, timeout))
+
+    def erase(self, /, *, timeout: float | None = None, **fields: object) -> Record:
+        """Removes the documents of `ids` or `filters` from files, history and caches, and returns the receipt."""
+        return Record(self._complete(self._path("erase"), without_none(**fields), timeout))
 
     def embeddings(self) -> Record:
         """The attributes that a model fills, with the progress of their backfills."""

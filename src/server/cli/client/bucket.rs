@@ -202,8 +202,11 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
         }
         NamespaceCall::DeleteSnapshot { name } => to_status(tenant.delete_snapshot(name).await),
         NamespaceCall::RestoreSnapshot { name, body } => {
-            let target = parse(caller, body, parse_snapshot_restore).await?;
-            let report = tenant.restore_snapshot(name, target.as_ref()).await?;
+            let restore = parse(caller, body, parse_snapshot_restore).await?;
+            let tenant = tenant.clone().including_erased(restore.includes_erased);
+            let report = tenant
+                .restore_snapshot(name, restore.target.as_ref())
+                .await?;
             to_json(RestoreReply::new(&report, elapsed_ms()))
         }
         NamespaceCall::ListBackups { url } => to_json(Backups::from(tenant.backups(url).await?)),
@@ -222,8 +225,11 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
             to_status(tenant.delete_backup(name, url).await)
         }
         NamespaceCall::RestoreBackup { name, body } => {
-            let (url, target) = parse(caller, body, parse_backup_restore).await?;
-            let operation = tenant.begin_restore(name.to_owned(), url, target).await?;
+            let restore = parse(caller, body, parse_backup_restore).await?;
+            let tenant = tenant.clone().including_erased(restore.includes_erased);
+            let operation = tenant
+                .begin_restore(name.to_owned(), restore.url, restore.target)
+                .await?;
             wait_for(&operation).await
         }
     }

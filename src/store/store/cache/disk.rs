@@ -3,14 +3,15 @@
 //! The tier only saves requests. A full, slow, corrupt or missing disk is treated as a cache miss.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 
-use super::{Part, PartKey};
+use super::{CachedFile, Part, PartKey};
 use crate::boxed;
+use crate::error::Result;
 use crate::runtime::clock::within_ms;
 use crate::store::count;
 use crate::telemetry::metrics::{CacheMetrics, DiskRead};
@@ -49,7 +50,29 @@ pub trait Disk: fmt::Debug + Send + Sync {
 
     /// Waits until all queued writes have completed or failed.
     async fn written(&self) {}
+
+    /// The stamp of the last [`Disk::clear`], which survives a restart.
+    fn stamp(&self) -> ClearStamp {
+        ClearStamp::default()
+    }
+
+    /// Removes all parts from the medium, then records `stamp`. Errors: `Unavailable`; the stamp then stays.
+    async fn clear(&self, _stamp: ClearStamp) -> Result<()> {
+        Ok(())
+    }
 }
+
+/// The moment at which a cache was last emptied.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ClearStamp {
+    /// The time, milliseconds since 1970.
+    pub at_ms: i64,
+    /// The number of the last erasure that had ended by then.
+    pub erasure: u64,
+}
+
+/// The rule that tells by an object's key whether its parts may lie on the disk.
+pub type DiskRule = Box<dyn Fn(&str) -> bool + Send + Sync>;
 
 impl StoredPart {
     fn new(key: &PartKey, bytes: Bytes) -> Self {
@@ -102,9 +125,9 @@ impl PartKey {
 }
 
 /// The optional disk tier. Adds checksum verification and a timeout to reads.
-#[derive(Debug)]
 pub(super) struct DiskTier {
-    disk: Option<Arc<dyn Disk>>,
+    pub(super) disk: Option<Arc<dyn Disk>>,
+    pub(super) rule: OnceLock<DiskRule>,
     backoff: Mutex<Backoff>,
     metrics: CacheMetrics,
 }
@@ -128,6 +151,7 @@ impl DiskTier {
     pub(super) fn new(disk: Option<Arc<dyn Disk>>, metrics: CacheMetrics) -> Self {
         Self {
             disk,
+            rule: OnceLock::new(),
             backoff: Mutex::default(),
             metrics,
         }
@@ -174,6 +198,17 @@ impl DiskTier {
         self.metrics.observe_disk(outcome);
         count::record_disk_hit(bytes.as_ref().map_or(0, Bytes::len));
         bytes
+    }
+
+    pub(super) fn accepts(&self, path: &str) -> bool {
+        self.disk.is_some() && self.rule.get().is_none_or(|allows| allows(path))
+    }
+
+    /// Like `put`, unless the rule keeps the file off the disk.
+    pub(super) fn put_of(&self, file: &CachedFile, key: PartKey, bytes: &Bytes) {
+        if self.accepts(&file.path) {
+            self.put(key, bytes);
+        }
     }
 
     /// Queues a write of a verified part after a miss, even if the key is present: that entry may be unreadable.

@@ -1,8 +1,10 @@
-//! On-demand eviction of a file: changes its cache key, so that its cached parts become unreachable and age out.
+//! On-demand eviction of a file: changes its cache key, so that its cached parts become unreachable and age out. Erasure
+//! empties the whole cache instead, since foyer cannot overwrite one part.
 
 use std::collections::BTreeMap;
 
-use super::BlockCache;
+use super::{BlockCache, ClearStamp};
+use crate::error::Result;
 use crate::types::ObjectRef;
 use crate::types::lock::Mutex;
 
@@ -37,6 +39,24 @@ impl BlockCache {
         }
         let name = keys.entry(file.hash).or_insert(file.hash);
         *name = name.wrapping_mul(KEY_MULTIPLIER).wrapping_add(1);
+    }
+
+    /// The stamp of the disk's last [`BlockCache::clear`].
+    pub fn disk_stamp(&self) -> ClearStamp {
+        let disk = self.0.disk.disk.as_ref();
+        disk.map(|disk| disk.stamp()).unwrap_or_default()
+    }
+
+    /// Empties the memory, and removes the files on the disk. Errors: `Unavailable`.
+    pub async fn clear(&self, stamp: ClearStamp) -> Result<()> {
+        self.0.memory.clear();
+        self.0.decoded.remove_below("", |_| false);
+        self.0.selected.remove_below("", |_| false);
+        self.evict_codes("", |_| false);
+        match &self.0.disk.disk {
+            Some(disk) => disk.clear(stamp).await,
+            None => Ok(()),
+        }
     }
 
     /// Evicts vector codes under the prefix `path`, except those matching `should_keep`.

@@ -210,7 +210,7 @@ async fn run_flight(
         for (index, (block, bytes)) in blocks.iter().enumerate() {
             let key = file.key(*block);
             if index >= n_from_disk {
-                inner.disk.put(key, bytes);
+                inner.disk.put_of(&file, key, bytes);
             }
             inner.memory.insert(key, bytes.clone());
         }

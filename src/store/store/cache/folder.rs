@@ -15,14 +15,18 @@ use foyer::{Code, Load};
 use futures::FutureExt;
 
 use super::PartKey;
-use super::disk::{Disk, StoredPart};
+use super::disk::{ClearStamp, Disk, StoredPart};
 use super::partition::{Layout, Partition};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::runtime::tasks::Tasks;
+use crate::types::lock::Mutex;
 
 /// Subdirectory for the current format. A new format needs a new name.
 const FORMAT_VERSION: &str = "v1";
+
+/// The file that holds the stamp of the last clearing, as two numbers.
+const STAMP_FILE: &str = "CLEARED";
 
 /// The source and small-part partitions each get `1 / PARTITION_DIVISOR` of the capacity.
 const PARTITION_DIVISOR: u64 = 8;
@@ -44,6 +48,7 @@ pub struct CacheFolder {
     small_parts: Arc<Partition>,
     other_parts: Arc<Partition>,
     bytes: u64,
+    stamp: Mutex<ClearStamp>,
     /// The tasks that watch the partitions, which end when this is dropped.
     _supervisors: Tasks,
     /// Held while the directory is in use.
@@ -79,6 +84,7 @@ impl CacheFolder {
             other_parts: partition("others", bytes - 2 * share_bytes, BUFFER_BYTES).await?,
             path: path.to_owned(),
             bytes,
+            stamp: Mutex::new(read_stamp(path).await.unwrap_or_default()),
             _supervisors: supervisors,
             _lock: lock,
         })
@@ -90,6 +96,17 @@ impl CacheFolder {
         let mut partitions = partitions.into_iter();
         partitions.find(|partition| partition.may_have(key))
     }
+}
+
+async fn read_stamp(path: &Path) -> Option<ClearStamp> {
+    let text = tokio::fs::read_to_string(path.join(STAMP_FILE))
+        .await
+        .ok()?;
+    let (at_ms, erasure) = text.split_once(' ')?;
+    Some(ClearStamp {
+        at_ms: at_ms.parse().ok()?,
+        erasure: erasure.parse().ok()?,
+    })
 }
 
 fn lock(path: &Path) -> Result<File> {
@@ -141,6 +158,22 @@ impl Disk for CacheFolder {
             _ => &self.other_parts,
         };
         partition.put(key, part);
+    }
+
+    fn stamp(&self) -> ClearStamp {
+        *self.stamp.lock()
+    }
+
+    async fn clear(&self, stamp: ClearStamp) -> Result<()> {
+        for partition in [&self.sources, &self.small_parts, &self.other_parts] {
+            let outcome = partition.clear().await;
+            outcome.map_err(|error| unusable_folder_error(&self.path, &error))?;
+        }
+        let text = format!("{} {}", stamp.at_ms, stamp.erasure);
+        let outcome = tokio::fs::write(self.path.join(STAMP_FILE), text).await;
+        outcome.map_err(|error| unusable_folder_error(&self.path, &error))?;
+        *self.stamp.lock() = stamp;
+        Ok(())
     }
 
     async fn written(&self) {

@@ -48,6 +48,10 @@ impl MemoryTier {
         }
     }
 
+    pub(super) fn clear(&self) {
+        self.blocks.clear();
+    }
+
     /// Sets the capacity lent to other caches to about `bytes`, which is computed under the lock so that the last caller's figure is current.
     pub(super) fn lend_capacity(&self, bytes: impl FnOnce() -> u64) {
         // Resizing visits every entry, so do it in coarse steps.

@@ -53,7 +53,7 @@ use memory::MemoryTier;
 
 pub use self::assemble::Assembly;
 pub use decoded::Shortcuts;
-pub use disk::{Disk, StoredPart};
+pub use disk::{ClearStamp, Disk, DiskRule, StoredPart};
 #[cfg(feature = "disk-cache")]
 pub use folder::CacheFolder;
 pub use pieces::SummedPiece;
@@ -302,7 +302,7 @@ impl BlockCache {
         for (block_number, block) in fetch::blocks_in(file, start, bytes) {
             let key = file.key(block_number);
             if !self.0.memory.contains(&key) {
-                self.0.disk.put(key, &block);
+                self.0.disk.put_of(file, key, &block);
                 self.0.memory.insert(key, block);
             }
         }

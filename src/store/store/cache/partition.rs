@@ -3,7 +3,8 @@
 //! After failed writes, as on a full disk, the writer of foyer 0.22 panics, waits for ever, or keeps overwriting one block. It
 //! reports none of this, so the disk and the count of writes are watched instead.
 
-use std::io::SeekFrom;
+use std::io::{ErrorKind, SeekFrom};
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,11 +14,12 @@ use foyer::{
     BlockEngineConfig, DeviceBuilder, FsDeviceBuilder, HybridCache, HybridCachePolicy,
     PsyncIoEngineConfig,
 };
+use futures::FutureExt;
 use tokio::io::{AsyncSeekExt, AsyncWriteExt};
 
 use super::PartKey;
 use super::disk::StoredPart;
-use crate::runtime::clock::sleep_ms;
+use crate::runtime::clock::{sleep_ms, within_ms};
 
 /// Minimum and maximum size of foyer's eviction unit, bytes. No part is larger than a unit.
 const UNIT_BYTES: (u64, u64) = (8 << 20, 64 << 20);
@@ -93,6 +95,21 @@ impl Partition {
                 period_ms = CHECK_MS.0.max(period_ms / 2);
             }
         }
+    }
+
+    /// Removes the files, and goes on with empty ones. Writes in between reach only the removed files.
+    pub(super) async fn clear(&self) -> foyer::Result<()> {
+        match tokio::fs::remove_dir_all(&self.layout.folder).await {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                return Err(foyer::Error::io_error(error));
+            }
+            _ => {}
+        }
+        let old_cache = self.cache.swap(Arc::new(self.layout.open().await?));
+        // The space of a removed file is free once it is closed. After failed writes, that may panic or never end.
+        let closing = AssertUnwindSafe(old_cache.close()).catch_unwind();
+        drop(within_ms(CHECK_MS.0, closing).await);
+        Ok(())
     }
 
     /// Returns whether it succeeded. Until then the old cache serves reads.

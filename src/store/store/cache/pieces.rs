@@ -56,10 +56,10 @@ impl BlockCache {
             }
             let key = key(file, &ranges[index]);
             pieces[index] = Some(match admission {
-                Admission::Keep if fetched.is_in_page_cache => self.cache_piece(key, piece),
-                Admission::Keep => self.cache_copy(key, &piece),
+                Admission::Keep if fetched.is_in_page_cache => self.cache_piece(file, key, piece),
+                Admission::Keep => self.cache_copy(file, key, &piece),
                 Admission::Bypass => {
-                    self.0.disk.put(key, &piece);
+                    self.0.disk.put_of(file, key, &piece);
                     piece
                 }
             });
@@ -129,7 +129,7 @@ impl BlockCache {
             let fetched_pieces = self.read_uncached(file, &missing_ranges).await?;
             for (index, piece) in missing_indexes.into_iter().zip(fetched_pieces) {
                 pieces[index] = Some(match admission {
-                    Admission::Keep => self.cache_copy(key(file, &ranges[index]), &piece),
+                    Admission::Keep => self.cache_copy(file, key(file, &ranges[index]), &piece),
                     Admission::Bypass => piece,
                 });
             }
@@ -201,8 +201,8 @@ impl BlockCache {
                     piece = fetched_pieces.into_iter().next().unwrap_or_default();
                 }
                 match should_cache {
-                    true => piece = self.cache_copy(key(file, &ranges[index]), &piece),
-                    false => self.0.disk.put(key(file, &ranges[index]), &piece),
+                    true => piece = self.cache_copy(file, key(file, &ranges[index]), &piece),
+                    false => self.0.disk.put_of(file, key(file, &ranges[index]), &piece),
                 }
                 pieces[index] = Some(piece);
             }
@@ -264,12 +264,12 @@ impl BlockCache {
     }
 
     /// Caches a copy of a piece that may be a slice of a larger buffer.
-    fn cache_copy(&self, key: PartKey, piece: &[u8]) -> Bytes {
-        self.cache_piece(key, Bytes::copy_from_slice(piece))
+    fn cache_copy(&self, file: &CachedFile, key: PartKey, piece: &[u8]) -> Bytes {
+        self.cache_piece(file, key, Bytes::copy_from_slice(piece))
     }
 
-    fn cache_piece(&self, key: PartKey, piece: Bytes) -> Bytes {
-        self.0.disk.put(key, &piece);
+    fn cache_piece(&self, file: &CachedFile, key: PartKey, piece: Bytes) -> Bytes {
+        self.0.disk.put_of(file, key, &piece);
         self.0.memory.insert(key, piece.clone());
         piece
     }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{Admission, BlockCache, CachedFile, Part, PartKey};
+use super::{Admission, BlockCache, CachedFile, DiskRule, Part, PartKey};
 use crate::boxed;
 use crate::error::{Error, Result};
 
@@ -17,9 +17,19 @@ impl BlockCache {
         disk_hits.into_iter().next().flatten()
     }
 
-    /// Caches bytes of a file on disk. The caller must have verified them.
+    /// Caches bytes of a file on disk. The caller must have verified them, and asked [`BlockCache::may_keep_on_disk`].
     pub fn keep_source(&self, hash: u128, start: u64, bytes: &Bytes) {
         self.0.disk.put(key(hash, start), bytes);
+    }
+
+    /// Keeps the objects that a rule refuses off the disk. Only the first rule counts.
+    pub fn restrict_disk(&self, rule: DiskRule) {
+        let _ = self.0.disk.rule.set(rule);
+    }
+
+    /// Whether there is a disk that takes the parts of an object.
+    pub fn may_keep_on_disk(&self, path: &str) -> bool {
+        self.0.disk.accepts(path)
     }
 
     /// Reads a range for decoding from disk. On a miss, uses [`BlockCache::read`] and caches the range on disk.
@@ -36,7 +46,7 @@ impl BlockCache {
         let source_bytes = range_bytes.into_iter().next();
         let bytes =
             source_bytes.ok_or_else(|| Error::internal("a single-range read returned no range"))?;
-        self.keep_source(file.hash, start, &bytes);
+        self.0.disk.put_of(file, key(file.hash, start), &bytes);
         Ok(bytes)
     }
 }

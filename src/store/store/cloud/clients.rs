@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use object_store::aws::AmazonS3Builder;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use http::{HeaderMap, HeaderValue};
+use object_store::aws::{AmazonS3Builder, AwsCredentialProvider};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -14,10 +16,10 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ClientOptions, CredentialProvider, RetryConfig};
 
 use super::config::ClientConfig;
-use super::transport::StoreConnector;
+use super::transport::{SharedConnector, StoreConnector};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::store::error::root_cause;
-use crate::store::object::Clients;
+use crate::store::object::{Clients, EncryptingClient};
 use crate::store::{Provider, StoreOptions};
 
 /// Retries per credential request. A commit is never retried, so one failed refresh must not fail it.
@@ -58,7 +60,7 @@ impl Clients {
                     fetch_credentials(provider, &*credentials).await?;
                 }
                 let builder = builder
-                    .with_credentials(credentials)
+                    .with_credentials(Arc::clone(&credentials))
                     .with_http_connector(store_connector);
                 let build_client = |max_retries| {
                     builder
@@ -69,19 +71,57 @@ impl Clients {
                         .map_err(settings_error)
                 };
                 let retrying_client = build_client(options.retries_max)?;
-                Self {
+                let clients = Self {
                     single_try_client: build_client(0)?,
                     paginated_client: retrying_client.clone(),
                     retrying_client,
-                }
+                    encrypting_client: None,
+                };
+                (clients, credentials)
             }};
         }
         Ok(match provider {
-            Provider::S3 => connect!(AmazonS3Builder),
-            Provider::Google => connect!(GoogleCloudStorageBuilder),
-            Provider::Azure => connect!(MicrosoftAzureBuilder),
+            Provider::S3 => {
+                let (clients, credentials) = connect!(AmazonS3Builder);
+                let factory = encrypting_clients(config.clone(), credentials, store_connector);
+                Self {
+                    encrypting_client: Some(factory),
+                    ..clients
+                }
+            }
+            Provider::Google => connect!(GoogleCloudStorageBuilder).0,
+            Provider::Azure => connect!(MicrosoftAzureBuilder).0,
         })
     }
+}
+
+/// Returns the maker of S3 clients that write under a key, in one attempt. A client's key is fixed, but making one is cheap.
+fn encrypting_clients(
+    config: ClientConfig,
+    credentials: AwsCredentialProvider,
+    connector: StoreConnector,
+) -> EncryptingClient {
+    let connector = SharedConnector {
+        inner: connector,
+        client: Arc::default(),
+    };
+    Box::new(move |key| {
+        let mut headers = HeaderMap::new();
+        if !key.context.is_empty() {
+            let context = BASE64_STANDARD.encode(serde_json::json!(key.context).to_string());
+            let context = HeaderValue::from_str(&context).ok()?;
+            headers.insert("x-amz-server-side-encryption-context", context);
+        }
+        let options = ClientOptions::new().with_default_headers(headers);
+        let builder = AmazonS3Builder::new().with_client_options(options);
+        let client = (config.apply(builder, AmazonS3Builder::with_config).ok()?)
+            .with_sse_kms_encryption(&key.name)
+            .with_credentials(Arc::clone(&credentials))
+            .with_http_connector(connector.clone())
+            .with_retry(retry_config(0))
+            .build();
+        Some(Arc::new(client.ok()?))
+    })
 }
 
 /// Fetches credentials once, so that missing credentials are reported clearly at startup.

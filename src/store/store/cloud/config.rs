@@ -56,6 +56,7 @@ impl Provider {
 }
 
 /// Options of an `object_store` client, by canonical name. Contains secrets, hence no `Debug`.
+#[derive(Clone)]
 pub(crate) struct ClientConfig {
     pub(crate) provider: Provider,
     values: BTreeMap<String, String>,

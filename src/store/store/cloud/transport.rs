@@ -1,5 +1,6 @@
 //! The HTTP transport under `object_store`: size-based timeouts, error codes, `Retry-After`, and the store's clock.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -44,6 +45,9 @@ impl Exchange {
                 408 | 429 => false,
                 _ => matches!(status, 300..=499 | 501),
             },
+            is_key_refusal: false,
+            is_encrypted: header_text(headers, "x-amz-server-side-encryption")
+                .is_some_and(|method| method.starts_with("aws:kms")),
             // Azurite answers a range that starts at the very end with an empty 206.
             is_past_end: status == 416
                 || status == 206 && header_text(headers, "content-length") == Some("0"),
@@ -80,6 +84,34 @@ fn error_code<'a>(headers: &'a HeaderMap, error_body: &'a str) -> Option<&'a str
                 .trim(),
         )
     })
+}
+
+/// Whether an error is a lasting refusal by the key service: `KMS.DisabledException` of S3, or `kms:KeyNotFound` of MinIO.
+fn is_key_refusal(status: u16, code: &str, error_body: &str) -> bool {
+    let code = code.to_ascii_lowercase();
+    let is_passing = ["throttl", "internal", "timeout", "limitexceeded"]
+        .iter()
+        .any(|word| code.contains(word));
+    let is_of_key_service = code.starts_with("kms") || status == 403 && error_body.contains("kms:");
+    is_of_key_service && !is_passing && matches!(status, 400..=499 if status != 429)
+}
+
+/// A connector whose clients all share the connections of the first. Their headers are signed into each request.
+#[derive(Debug, Clone)]
+pub(crate) struct SharedConnector {
+    pub(crate) inner: StoreConnector,
+    pub(crate) client: Arc<OnceLock<HttpClient>>,
+}
+
+impl HttpConnector for SharedConnector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        if let Some(client) = self.client.get() {
+            return Ok(client.clone());
+        }
+        let options = options.clone().with_default_headers(HeaderMap::new());
+        let client = self.inner.connect(&options)?;
+        Ok(self.client.get_or_init(|| client).clone())
+    }
 }
 
 /// The connector for requests to the store.
@@ -151,8 +183,14 @@ impl HttpService for Transport {
             .unwrap_or_default();
         let error_body = String::from_utf8_lossy(&error_body.to_bytes()).into_owned();
         let code = error_code(&head.headers, &error_body).unwrap_or_default();
-        let exchange = Exchange::from_response(&method, status, &head.headers, code);
+        let mut exchange = Exchange::from_response(&method, status, &head.headers, code);
+        exchange.is_key_refusal = is_key_refusal(status, code, &error_body);
         exchange.record();
+        if exchange.is_key_refusal {
+            // The page may name the server's role.
+            let reason = format!("the key service answered {status} {code}");
+            return Err(HttpError::new_boxed(HttpErrorKind::Unknown, reason.into()));
+        }
         // `object_store` treats every 404 as a missing object, and a strong read treats a missing slot as the end of the log.
         if status == 404 && !matches!(code, "NoSuchKey" | "BlobNotFound") {
             let reason = if exchange.is_refusal {

@@ -91,7 +91,7 @@ function listOf(text) {
 /** @param {Page} page @param {Tasks} tasks */
 function creation({ namespace }, tasks) {
   const name = h("input", { required: true, autocapitalize: "off" });
-  const role = select(["read", "write", "admin"]);
+  const role = select(["read", "write", "admin", "erase"]);
   const namespaces = h("input", { required: true, autocapitalize: "off", value: namespace?.name });
   const days = h("input", { type: "number", min: 1, placeholder: t("keys.never") });
   const filter = h("input", { autocapitalize: "off", placeholder: '["team", "Eq", "sales"]' });

@@ -1,5 +1,13 @@
 //! `elacsym doctor`: validates the settings, runs the store's conformance checks and cleans up after crashes.
+//!
+//! `thorough.rs` has the longer examination, whose parts are `objects.rs` and `namespaces.rs`.
 
+mod namespaces;
+mod objects;
+mod redaction;
+mod thorough;
+
+pub(super) use self::thorough::examine;
 use super::startup;
 use crate::config::Settings;
 use crate::db::{Parts, preflight};

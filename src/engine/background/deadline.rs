@@ -1,0 +1,105 @@
+//! The loop that meets the deadline of erasure in all namespaces, open or not.
+
+use std::sync::Arc;
+
+use super::Jobs;
+use crate::boxed;
+use crate::error::{Code, Error, Result};
+use crate::lsm::erasure_rules::Deadline;
+use crate::maintain::erasure::meet_deadline;
+use crate::runtime::clock::sleep_ms;
+use crate::types::NamespaceName;
+use crate::write::expiry;
+
+/// Names per listing.
+const NAMES_PER_PAGE: usize = 500;
+/// The first pass begins within this time, so that a server which restarts often still makes it; milliseconds.
+const FIRST_PASS_MS_MAX: u64 = 60_000;
+
+impl Jobs {
+    /// Passes over all namespaces, and empties the caches, as often as the deadline needs, until the engine drains. Cancel safe.
+    #[boxed]
+    pub async fn run_erasure_deadline(&self) {
+        let shared = &self.shared;
+        let Some(deadline) = shared.options.erasure_deadline else {
+            return;
+        };
+        let interval_ms = deadline.check_interval_ms();
+        let passes = async {
+            let jitter_ms =
+                shared.entropy.next_u128() % u128::from(interval_ms.min(FIRST_PASS_MS_MAX));
+            sleep_ms(jitter_ms as u64).await;
+            loop {
+                let (outcome, ()) = futures::join!(self.pass(deadline), sleep_ms(interval_ms));
+                outcome.unwrap_or_else(|error| self.report_erasure_failure(None, &error));
+            }
+        };
+        let clearings = async {
+            loop {
+                let outcome = shared.clear_caches_if_due(0).await;
+                outcome.unwrap_or_else(|error| self.report_erasure_failure(None, &error));
+                sleep_ms(interval_ms / 8 + 1).await;
+            }
+        };
+        let work = futures::future::join(passes, clearings);
+        tokio::select! {
+            biased;
+            () = shared.shutdown.triggered() => {}
+            _ = work => {}
+        }
+    }
+
+    async fn pass(&self, deadline: Deadline) -> Result<()> {
+        let mut start_after = None;
+        loop {
+            let page = self
+                .catalog
+                .list("", start_after.as_ref(), NAMES_PER_PAGE)
+                .await?;
+            for name in &page.names {
+                match self.meet_deadline_in(name, deadline).await {
+                    Err(error) if error.code() != Code::NamespaceNotFound => {
+                        self.report_erasure_failure(Some(name), &error);
+                    }
+                    _ => {}
+                }
+            }
+            start_after = page.next_after;
+            if start_after.is_none() {
+                return self.catalog.reap(false).await.map(drop);
+            }
+        }
+    }
+
+    async fn meet_deadline_in(&self, name: &NamespaceName, deadline: Deadline) -> Result<()> {
+        let Some(namespace) = self.catalog.peek(name).await? else {
+            return Ok(());
+        };
+        let (catalog, purges) = (
+            Arc::clone(&self.catalog),
+            self.shared.options.maintenance_ms > 0,
+        );
+        let work = async move {
+            if let Err(error) = namespace.live_view().await {
+                // The name may have another incarnation by the next pass.
+                if error.code() == Code::NamespaceNotFound {
+                    catalog.forget(&namespace);
+                }
+                return Err(error);
+            }
+            if purges {
+                expiry::maintain_or_warn(&namespace).await;
+            }
+            meet_deadline(&namespace, deadline).await
+        };
+        self.catalog.detach(work).await
+    }
+
+    fn report_erasure_failure(&self, name: Option<&NamespaceName>, error: &Error) {
+        if self.shared.is_ready() {
+            self.shared.metrics.gc.failures_total.inc();
+            let namespace = name.map(NamespaceName::as_str);
+            tracing::warn!(namespace, error = %error.chain(), "erasure is behind its deadline");
+        }
+    }
+}

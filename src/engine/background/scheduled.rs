@@ -1,0 +1,292 @@
+//! A single run over a bucket that does what the background loops would, for servers that have none.
+//!
+//! It visits the namespaces that dirty hints name, and then sweeps over all. A sweep that runs out of time leaves its place in the
+//! bucket, for the next run. Runs may overlap with each other and with any server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::stream::{self, StreamExt};
+
+use super::Jobs;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::{dirty, path};
+use crate::history::backup::Backups;
+use crate::maintain::erasure::meet_deadline;
+use crate::maintain::{self, FlushOutcome};
+use crate::namespace::{Namespace, flushed_seq_if_dirty};
+use crate::runtime::clock::within_ms;
+use crate::types::lock::Mutex;
+use crate::types::{NamespaceId, NamespaceName};
+use crate::write::expiry;
+use crate::{boxed, store};
+
+/// Names per listing.
+const NAMES_PER_PAGE: usize = 500;
+/// Namespaces visited at once. Their merges and builds still take turns.
+const VISITS_AT_ONCE: usize = 8;
+/// Hints read or deleted at once.
+const HINT_CONCURRENCY: usize = 32;
+
+/// The limits of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RunOptions {
+    /// The time after which it stops waiting for its work, milliseconds.
+    pub time_limit_ms: u64,
+    /// The least time between the end of a sweep and the next, milliseconds.
+    pub sweep_interval_ms: u64,
+}
+
+/// The work of a run.
+#[derive(Debug, Default)]
+pub struct RunReport {
+    /// Namespaces whose due work was done.
+    pub namespaces: u64,
+    /// Tails that were flushed.
+    pub flushes: u64,
+    /// Merges of segments.
+    pub merges: u64,
+    /// Objects that were deleted as garbage.
+    pub deleted_objects: u64,
+    /// Whether all namespaces have now been visited, in this run or since an earlier one.
+    pub has_swept: bool,
+    /// Whether work was left at the time limit.
+    pub is_out_of_time: bool,
+    /// The namespaces whose work failed.
+    pub failures: Vec<(NamespaceName, Error)>,
+}
+
+/// A run in progress.
+struct Run<'a> {
+    jobs: &'a Jobs,
+    deadline_ms: u64,
+    report: Mutex<RunReport>,
+    /// The names that it has begun to visit for a hint.
+    hinted_names: BTreeSet<NamespaceName>,
+}
+
+/// The work in one namespace.
+#[derive(Default)]
+struct Visit {
+    flushes: u64,
+    merges: u64,
+    deleted_objects: u64,
+    /// Whether rows have arrived that no later hint need name.
+    is_dirty: bool,
+}
+
+impl Jobs {
+    /// Does the work that is due in the bucket. Work that outlasts the limit goes on until the engine drains.
+    ///
+    /// Errors: `Unavailable` if the bucket cannot be listed. Those of single namespaces are in the report.
+    #[boxed]
+    pub async fn run_once(&self, options: RunOptions) -> Result<RunReport> {
+        let shared = &self.shared;
+        let mut run = Run {
+            jobs: self,
+            deadline_ms: shared
+                .clock
+                .monotonic_ms()
+                .saturating_add(options.time_limit_ms),
+            report: Mutex::default(),
+            hinted_names: BTreeSet::new(),
+        };
+        run.follow_hints().await?;
+        let check_ms = shared
+            .options
+            .erasure_deadline
+            .map(|deadline| deadline.check_interval_ms());
+        run.sweep(options.sweep_interval_ms.min(check_ms.unwrap_or(u64::MAX)))
+            .await?;
+        if shared.options.gc.enabled {
+            let catalog = Arc::clone(&self.catalog);
+            let reaping = run.in_time(async move { catalog.reap(false).await }).await;
+            run.report.lock().deleted_objects +=
+                reaping.transpose()?.map_or(0, |report| report.objects);
+        }
+        Ok(run.report.into_inner())
+    }
+
+    /// Does all that is due in one namespace. The cheap and urgent steps come first.
+    #[boxed]
+    async fn visit(&self, name: &NamespaceName) -> Result<Visit> {
+        let (options, mut visit) = (&self.shared.options, Visit::default());
+        let Some(namespace) = self.catalog.peek(name).await? else {
+            return Ok(visit);
+        };
+        if options.maintenance_ms > 0 {
+            expiry::maintain_hidden(&namespace).await?;
+        }
+        visit.flushes += flush_if_dirty(&namespace).await?;
+        visit.merges = maintain::merge_and_index(&namespace).await?;
+        if let Some(deadline) = options.erasure_deadline {
+            meet_deadline(&namespace, deadline).await?;
+        }
+        if options.gc.enabled {
+            visit.deleted_objects = maintain::collect(&namespace, false).await?.objects;
+        }
+        Backups::new(&self.catalog)
+            .back_up_if_scheduled(name)
+            .await?;
+        if self.finish_backfills(&namespace).await {
+            visit.flushes += flush_if_dirty(&namespace).await?;
+        }
+        // A writer that has not seen the flush writes no new hint. The flush's own commit has brought such writes into the view.
+        visit.is_dirty = flushed_seq_if_dirty(&namespace.view()).is_some();
+        Ok(visit)
+    }
+}
+
+async fn flush_if_dirty(namespace: &Arc<Namespace>) -> Result<u64> {
+    if flushed_seq_if_dirty(&namespace.view()).is_none() {
+        return Ok(0);
+    }
+    Ok(matches!(maintain::flush(namespace).await?, FlushOutcome::Done(_)).into())
+}
+
+impl Run<'_> {
+    fn remaining_ms(&self) -> u64 {
+        let now_ms = self.jobs.shared.clock.monotonic_ms();
+        self.deadline_ms.saturating_sub(now_ms)
+    }
+
+    /// Runs work on a task of its own, which can give up its claims when the engine drains. `None` at the time limit.
+    async fn in_time<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Option<Result<T>> {
+        let outcome = match self.remaining_ms() {
+            0 => None,
+            remaining_ms => within_ms(remaining_ms, self.jobs.catalog.detach(work)).await,
+        };
+        self.report.lock().is_out_of_time |= outcome.is_none();
+        outcome
+    }
+
+    /// Visits a namespace, and returns whether it is left without unflushed rows.
+    async fn visit(&self, name: NamespaceName) -> bool {
+        let (jobs, visited_name) = (self.jobs.clone(), name.clone());
+        let outcome = self
+            .in_time(async move { jobs.visit(&visited_name).await })
+            .await;
+        let mut report = self.report.lock();
+        match outcome {
+            None => false,
+            Some(Ok(visit)) => {
+                report.namespaces += 1;
+                report.flushes += visit.flushes;
+                report.merges += visit.merges;
+                report.deleted_objects += visit.deleted_objects;
+                !visit.is_dirty
+            }
+            Some(Err(error)) if error.code() == Code::NamespaceNotFound => true,
+            Some(Err(error)) => {
+                report.failures.push((name, error));
+                false
+            }
+        }
+    }
+
+    /// Visits the namespaces that hints name, and replaces those hints by one for what is left.
+    async fn follow_hints(&mut self) -> Result<()> {
+        let shared = &self.jobs.shared;
+        let (keys, names) = read_hints(&*shared.bucket).await?;
+        let this = &*self;
+        let visit = |(id, name): (NamespaceId, NamespaceName)| async move {
+            (!this.visit(name.clone()).await).then_some((id, name))
+        };
+        let visits = stream::iter(names.clone())
+            .map(visit)
+            .buffered(VISITS_AT_ONCE);
+        let unfinished: Vec<Option<_>> = visits.collect().await;
+        shared
+            .put_dirty_hints(unfinished.into_iter().flatten().collect())
+            .await?;
+        maintain::delete_objects(&*shared.bucket, keys, HINT_CONCURRENCY).await?;
+        self.hinted_names = names.into_values().collect();
+        Ok(())
+    }
+
+    /// Goes on with an unfinished sweep, or begins one if the last has ended `interval_ms` ago.
+    async fn sweep(&self, interval_ms: u64) -> Result<()> {
+        let (shared, catalog) = (&self.jobs.shared, &self.jobs.catalog);
+        let stored = shared.bucket.get(path::SWEEP).await?.found();
+        let text = stored
+            .as_ref()
+            .and_then(|stored| str::from_utf8(&stored.bytes).ok());
+        let now = stored.as_ref().and_then(|stored| stored.store_date);
+        let now = now.unwrap_or_else(|| shared.clock.now());
+        let ended_at = text.and_then(|text| text.strip_prefix("ended ")?.parse::<i64>().ok());
+        if ended_at.is_some_and(|ended_at| now.0.abs_diff(ended_at) < interval_ms) {
+            return Ok(());
+        }
+        let mut place =
+            text.and_then(|text| NamespaceName::parse(text.strip_prefix("after ")?).ok());
+        while self.remaining_ms() > 0 {
+            let page = catalog.list("", place.as_ref(), NAMES_PER_PAGE).await?;
+            // One namespace that takes too long must not keep the next run from those after it.
+            let begun_name = Mutex::new(place.clone());
+            let visit = |name: NamespaceName| {
+                let is_due = self.remaining_ms() > 0;
+                if is_due {
+                    *begun_name.lock() = Some(name.clone());
+                }
+                async move { is_due && (self.hinted_names.contains(&name) || self.visit(name).await) }
+            };
+            let last_name = page.names.last().cloned().or(place);
+            let visits = stream::iter(page.names)
+                .map(visit)
+                .buffer_unordered(VISITS_AT_ONCE);
+            visits.count().await;
+            place = begun_name.into_inner();
+            if page.next_after.is_none() && place == last_name {
+                self.report.lock().has_swept = true;
+                return Ok(shared
+                    .bucket
+                    .put(path::SWEEP, format!("ended {}", now.0).into())
+                    .await?);
+            }
+        }
+        self.report.lock().is_out_of_time = true;
+        match place {
+            Some(name) => Ok(shared
+                .bucket
+                .put(path::SWEEP, format!("after {name}").into())
+                .await?),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Reads the dirty hints. Returns the keys of those that are spent once their namespaces are flushed, and those namespaces.
+async fn read_hints(
+    bucket: &dyn store::Bucket,
+) -> Result<(Vec<String>, BTreeMap<NamespaceId, NamespaceName>)> {
+    let listing = bucket
+        .list(
+            path::DIRTY,
+            None,
+            Some(crate::types::limits::HINTS_LISTED_MAX),
+        )
+        .await?;
+    let keys = listing.into_iter().map(|hint| hint.key);
+    let keys: Vec<String> = keys.filter(|key| path::parse_dirty(key).is_ok()).collect();
+    let read =
+        |key: String| async move { (store::read_decoded(bucket, &key, dirty::decode).await, key) };
+    let mut hints = stream::iter(keys).map(read).buffered(HINT_CONCURRENCY);
+    let (mut spent_keys, mut names) = (Vec::new(), BTreeMap::new());
+    while let Some((hint, key)) = hints.next().await {
+        match hint {
+            Ok(hint) => {
+                let namespaces = hint.into_iter().flat_map(|hint| hint.namespaces);
+                names.extend(namespaces.map(|dirty| (dirty.namespace, dirty.name)));
+            }
+            Err(error) if error.kind() == ErrorKind::Corrupted => {}
+            // A newer release may know it.
+            Err(error) if error.code() == Code::UnknownFormat => continue,
+            Err(error) => return Err(error),
+        }
+        spent_keys.push(key);
+    }
+    Ok((spent_keys, names))
+}

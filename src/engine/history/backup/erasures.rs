@@ -1,0 +1,120 @@
+//! The part of backups in an erasure, with the markers by which a restore knows of one even once the namespace is gone.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Repository;
+use crate::error::Result;
+use crate::format::backup::{BACKUPS, Backup};
+use crate::format::path;
+use crate::maintain::erasure::erased_documents_error;
+use crate::store::Bucket;
+use crate::types::{NamespaceId, NamespaceName, WalSeq};
+
+/// Keys per listing.
+const KEYS_PER_REQUEST: usize = 1_000;
+
+/// Marks an erasure in a bucket, and removes the earlier markers of that incarnation. Errors: `Unavailable`.
+async fn mark(
+    bucket: &dyn Bucket,
+    name: &NamespaceName,
+    id: NamespaceId,
+    seq: WalSeq,
+) -> Result<()> {
+    bucket
+        .put(&path::erasure(name, id, seq), Bytes::new())
+        .await?;
+    for marker in bucket.list(&path::erasure_prefix(name), None, None).await? {
+        let place = path::parse_erasure(name, &marker.key);
+        if place.is_some_and(|(other_id, other_seq)| other_id == id && other_seq < seq) {
+            bucket.delete(&marker.key).await?;
+        }
+    }
+    Ok(())
+}
+
+impl Repository {
+    /// Marks an erasure in the repository's bucket. Errors: `Unavailable`.
+    pub(crate) async fn mark_erasure(&self, id: NamespaceId, seq: WalSeq) -> Result<()> {
+        mark(&*self.bucket, &self.namespace, id, seq).await
+    }
+
+    /// Checks that neither its bucket nor the server's knows of an erasure after a backup. Errors: `Conflict`, `Unavailable`.
+    pub(super) async fn check_unerased(&self, name: &str, backup: &Backup) -> Result<()> {
+        let prefix = path::erasure_prefix(&self.namespace);
+        let mut markers = self.bucket.list(&prefix, None, None).await?;
+        if self.bucket.url() != self.shared.bucket.url() {
+            markers.extend(self.shared.bucket.list(&prefix, None, None).await?);
+        }
+        for marker in markers {
+            let is_later = match path::parse_erasure(&self.namespace, &marker.key) {
+                Some((id, seq)) if id == backup.namespace => backup.seq < seq,
+                Some(_) => backup.created_at <= marker.last_modified,
+                None => false,
+            };
+            if is_later {
+                return Err(erased_documents_error(&format!(
+                    "documents of namespace `{}` were erased after backup `{name}`",
+                    self.namespace
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Like `delete`, but the manifest goes first: one without its record would keep the files for a week. Errors: as `delete`.
+    pub(crate) async fn erase(&self, name: &str) -> Result<()> {
+        if let Some(backup) = self.read_record(name).await? {
+            self.bucket
+                .delete(&self.keys.manifest(backup.manifest))
+                .await?;
+        }
+        self.delete(name).await
+    }
+
+    /// Lists the names that have backups in the repository's bucket. Errors: `Unavailable`.
+    pub(crate) async fn all_names(&self) -> Result<BTreeSet<NamespaceName>> {
+        let (mut names, mut start_after) = (BTreeSet::new(), None);
+        loop {
+            let listing = self
+                .bucket
+                .list(BACKUPS, start_after.as_deref(), Some(KEYS_PER_REQUEST))
+                .await?;
+            let Some(last_object) = listing.last() else {
+                return Ok(names);
+            };
+            let folder =
+                |key: &str| Some(key.strip_prefix(BACKUPS)?.split_once("!/")?.0.to_owned());
+            names.extend(
+                listing
+                    .iter()
+                    .filter_map(|object| NamespaceName::parse(&folder(&object.key)?).ok()),
+            );
+            let end_of_folder = folder(&last_object.key).map(|name| format!("{BACKUPS}{name}!/~"));
+            start_after = end_of_folder.max(Some(last_object.key.clone()));
+        }
+    }
+
+    /// The backups of another name in the same bucket.
+    pub(crate) fn sibling(&self, name: &NamespaceName) -> Self {
+        Self::new(&self.shared, Arc::clone(&self.bucket), name)
+    }
+
+    /// Names the backups that have files but no record: they are running, or have failed within the last week. Errors: `Unavailable`.
+    pub(crate) async fn unfinished(&self, finished: &[(String, Backup)]) -> Result<Vec<String>> {
+        let finished_keys = finished.iter();
+        let finished_keys: BTreeSet<String> = finished_keys
+            .map(|(_, backup)| self.keys.manifest(backup.manifest))
+            .collect();
+        let mut names = Vec::new();
+        for object in self.bucket.list(&self.keys.manifests(), None, None).await? {
+            if !finished_keys.contains(&object.key) {
+                let manifest = self.manifest(&object.key).await;
+                names.extend(manifest.map_or(Some(object.key), |found| Some(found?.name)));
+            }
+        }
+        Ok(names)
+    }
+}

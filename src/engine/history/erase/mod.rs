@@ -1,0 +1,473 @@
+//! Erases chosen documents: deletes them, has `maintain` remove all dead values, and accounts for the places that still hold them.
+//!
+//! Read [`erase`] first. `family.rs` finds the related namespaces, and `holders.rs` the snapshots and backups.
+
+mod family;
+mod holders;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use self::family::Relative;
+use self::holders::Subject;
+use super::backup::Repository;
+use super::{COMMIT_ATTEMPTS_MAX, check_running};
+use crate::catalog::Catalog;
+use crate::error::{Code, Error, Result};
+use crate::lsm::erasure::{self, ErasureStep};
+use crate::lsm::state::Lifecycle;
+use crate::maintain::erasure::{ErasureProgress, ErasureWork, commit_step, cut_history, run_round};
+use crate::namespace::{Namespace, View};
+use crate::rows::raw;
+use crate::types::filter::Filter;
+use crate::types::system::Cutoffs;
+use crate::types::{DocId, NamespaceName, Timestamp, WalSeq};
+use crate::write::{self, Replacement};
+use crate::{filter, maintain, read};
+
+/// Documents of one namespace that a request may erase. Their ids stay in memory, to be looked for in snapshots and backups.
+const DOCUMENTS_MAX: usize = 1_000_000;
+/// Documents deleted in one commit.
+const DOCUMENTS_PER_COMMIT: usize = 100_000;
+
+/// The rights of a request in a related namespace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// The report does not even name it.
+    Hidden,
+    /// The report names it, and what it holds.
+    Inspect,
+    /// The options apply to it too.
+    Erase,
+}
+
+/// The lookup of those rights.
+#[derive(Clone)]
+pub struct ReachOf(pub Arc<dyn Fn(&NamespaceName) -> Reach + Send + Sync>);
+
+impl Default for ReachOf {
+    fn default() -> Self {
+        Self(Arc::new(|_| Reach::Erase))
+    }
+}
+
+impl fmt::Debug for ReachOf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ReachOf")
+    }
+}
+
+/// A request to erase documents.
+#[derive(Debug, Clone)]
+pub struct Erase {
+    /// The documents, hidden ones included.
+    pub filter: Filter,
+    /// Whether to report only.
+    pub dry_run: bool,
+    /// Whether to erase them in the related namespaces too: branches, their sources, and the branches of those.
+    pub erases_branches: bool,
+    /// Whether to delete the snapshots that hold them.
+    pub drops_snapshots: bool,
+    /// Whether to delete the backups that hold them.
+    pub drops_backups: bool,
+    /// Whether to end the undelete period of related namespaces.
+    pub drops_deleted_namespaces: bool,
+    /// The bucket of the backups, unless it is the default one.
+    pub backup_url: Option<String>,
+    /// The name of the API key that asks for it.
+    pub author: Option<Arc<str>>,
+    /// The rights of that key.
+    pub reach: ReachOf,
+}
+
+impl Erase {
+    /// A request for the documents that match a filter, in one namespace alone.
+    pub fn new(filter: Filter) -> Self {
+        Self {
+            filter,
+            dry_run: false,
+            erases_branches: false,
+            drops_snapshots: false,
+            drops_backups: false,
+            drops_deleted_namespaces: false,
+            backup_url: None,
+            author: None,
+            reach: ReachOf::default(),
+        }
+    }
+}
+
+/// The receipt of an erasure. It names no document.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ErasureReport {
+    /// Whether nothing was changed.
+    pub dry_run: bool,
+    /// The namespaces in which documents were erased, the requested one first.
+    pub namespaces: Vec<ErasedNamespace>,
+    /// The holders that the options have removed.
+    pub dropped: Vec<Holder>,
+    /// The holders that are left.
+    pub remaining: Vec<Holder>,
+    /// The related namespaces that the request may not see, which may hold the documents too.
+    pub n_hidden: u64,
+}
+
+/// The work of an erasure in one namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ErasedNamespace {
+    /// The name.
+    pub name: NamespaceName,
+    /// The documents that were deleted.
+    pub rows: u64,
+    /// The files.
+    pub rewritten: ErasureWork,
+}
+
+/// The kind of a [`Holder`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HolderKind {
+    /// A snapshot, with its tag in the Iceberg table.
+    Snapshot,
+    /// A backup.
+    Backup,
+    /// A related namespace, with its history and the files that it borrows.
+    Branch,
+    /// A related namespace in its undelete period.
+    DeletedNamespace,
+}
+
+/// A place that holds erased documents, or may.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Holder {
+    /// The kind.
+    pub kind: HolderKind,
+    /// The namespace that it is, or belongs to.
+    pub namespace: NamespaceName,
+    /// The name of a snapshot or a backup.
+    pub name: Option<String>,
+    /// The rows found in it; `None` if that cannot be told.
+    pub rows: Option<u64>,
+}
+
+/// Erases the documents of a request. Errors: `InvalidRequest`; as `write` and `compact`. Cancel safe when run on its own task.
+pub(crate) async fn erase(
+    catalog: &Arc<Catalog>,
+    namespace: &Arc<Namespace>,
+    request: &Erase,
+    progress: &ErasureProgress,
+) -> Result<ErasureReport> {
+    let shared = &catalog.shared;
+    shared.options.check_level("erasure", erasure::LEVEL)?;
+    progress.begin("finding the documents", 1);
+    // A bucket that is not allowed must refuse the request before it changes anything.
+    holders::repository(shared, &namespace.name, request.backup_url.as_deref()).await?;
+    let mut targets = vec![Arc::clone(namespace)];
+    if request.erases_branches {
+        let family = family::find(catalog, namespace, false).await?.into_iter();
+        let branches = family.filter(|relative| {
+            relative.life() == Lifecycle::Live
+                && relative.namespace.id() != namespace.id()
+                && (request.reach.0)(&relative.namespace.name) == Reach::Erase
+        });
+        targets.extend(branches.map(|relative| relative.namespace));
+    }
+    let mut run = ErasureRun {
+        catalog,
+        request,
+        progress,
+        began_at: shared.clock.now(),
+        ids: BTreeSet::new(),
+        report: ErasureReport {
+            dry_run: request.dry_run,
+            ..ErasureReport::default()
+        },
+    };
+    for target in &targets {
+        let view = target.live_view().await?;
+        let within = |error: Error| error.within(&format!("namespace `{}`", target.name));
+        maintain::check_writable(target, &view.state).map_err(within)?;
+        let ids = run.find_documents(target, &view).await.map_err(within)?;
+        run.report.namespaces.push(ErasedNamespace {
+            name: target.name.clone(),
+            rows: ids.len() as u64,
+            rewritten: ErasureWork::default(),
+        });
+        run.ids.extend(ids);
+    }
+    if !request.dry_run {
+        for (position, target) in targets.iter().enumerate() {
+            run.report.namespaces[position].rows = run.delete_documents(target).await?;
+            run_round(
+                target,
+                progress,
+                &mut run.report.namespaces[position].rewritten,
+            )
+            .await?;
+        }
+    }
+    // Only now, so that no branch, snapshot or backup that was made meanwhile is missed.
+    let family = family::find(catalog, namespace, !request.dry_run).await?;
+    run.account(&family, &targets).await?;
+    if !request.dry_run {
+        run.remove_files(&family, &targets).await?;
+    }
+    Ok(run.report)
+}
+
+/// An erasure in progress.
+struct ErasureRun<'a> {
+    catalog: &'a Catalog,
+    request: &'a Erase,
+    progress: &'a ErasureProgress,
+    began_at: Timestamp,
+    /// The ids of the documents, in all namespaces.
+    ids: BTreeSet<DocId>,
+    report: ErasureReport,
+}
+
+impl ErasureRun<'_> {
+    async fn find_documents(&self, namespace: &Arc<Namespace>, view: &View) -> Result<Vec<DocId>> {
+        let bound = filter::bind(&self.request.filter, &view.schema)?;
+        let (cutoffs, report) = (Cutoffs::default(), maintain::on_read);
+        match read::matching_ids(namespace, view, &bound, cutoffs, DOCUMENTS_MAX, report).await? {
+            (ids, false) => Ok(ids),
+            (_, true) => Err(Error::invalid(format!(
+                "an erasure takes at most {DOCUMENTS_MAX} documents, found more: remove them with `delete_by_filter` first, and then \
+                 send this request again"
+            ))),
+        }
+    }
+
+    /// Deletes the documents and marks the erasure, again if an undo or a restore has brought some back in between. Returns their number.
+    async fn delete_documents(&mut self, namespace: &Arc<Namespace>) -> Result<u64> {
+        let (mut n_deleted, mut marked_seq) = (0, None);
+        for _ in 0..COMMIT_ATTEMPTS_MAX {
+            let view = namespace.live_view().await?;
+            let ids = self.find_documents(namespace, &view).await?;
+            if let Some(seq) = marked_seq.filter(|_| ids.is_empty()) {
+                self.mark_backups(namespace, seq).await?;
+                return Ok(n_deleted);
+            }
+            self.progress
+                .begin("deleting", ids.len().div_ceil(DOCUMENTS_PER_COMMIT));
+            for ids in ids.chunks(DOCUMENTS_PER_COMMIT) {
+                check_running(&namespace.shared)?;
+                let replacement = Replacement {
+                    schema: Arc::clone(&view.schema),
+                    documents: ids.iter().map(|id| (id.clone(), None)).collect(),
+                    author: self.request.author.clone(),
+                    undo: None,
+                };
+                if write::replace(namespace, &view, replacement)
+                    .await?
+                    .is_none()
+                {
+                    // Another write has changed one of them, which may no longer match.
+                    break;
+                }
+                n_deleted += ids.len() as u64;
+                self.ids.extend(ids.iter().cloned());
+                self.progress.advance();
+            }
+            let mark = ErasureStep::Mark { at: self.began_at };
+            marked_seq = Some(commit_step(namespace, mark).await?);
+        }
+        Err(maintain::contended_error(namespace))
+    }
+
+    /// Tells later restores about an erasure: those on this bucket, and those elsewhere that read the same backups.
+    async fn mark_backups(&self, namespace: &Namespace, seq: WalSeq) -> Result<()> {
+        let (shared, name) = (&namespace.shared, &namespace.name);
+        let own_repository = Repository::new(shared, Arc::clone(&shared.bucket), name);
+        own_repository.mark_erasure(namespace.id(), seq).await?;
+        let url = self.request.backup_url.as_deref();
+        if (url.is_some() || shared.options.backup.url.is_some())
+            && let Some(repository) = holders::repository(shared, name, url).await?
+        {
+            repository.mark_erasure(namespace.id(), seq).await?;
+        }
+        Ok(())
+    }
+
+    /// Finds the holders in a family, and removes those that the options name.
+    async fn account(&mut self, family: &[Relative], targets: &[Arc<Namespace>]) -> Result<()> {
+        let request = self.request;
+        let subject = Subject {
+            request: request.filter.clone(),
+            ids: Filter::In {
+                attribute: "id".to_owned(),
+                values: self.ids.iter().map(raw::of_id).collect(),
+                negated: false,
+            },
+        };
+        self.progress
+            .begin("searching snapshots and backups", family.len());
+        let mut searched_names = BTreeSet::new();
+        for relative in family {
+            let (namespace, name) = (&relative.namespace, &relative.namespace.name);
+            let reach = (request.reach.0)(name);
+            let is_target = targets.iter().any(|target| target.id() == namespace.id());
+            if reach == Reach::Hidden {
+                self.report.n_hidden += u64::from(relative.life() != Lifecycle::Reaped);
+                continue;
+            }
+            let may_drop = reach == Reach::Erase && request.drops_deleted_namespaces;
+            match relative.life() {
+                Lifecycle::Live => self.account_live(namespace, is_target, &subject).await?,
+                Lifecycle::Dropped => {
+                    let is_dropped = may_drop
+                        && (request.dry_run || self.catalog.erase_dropped(namespace).await?);
+                    let holder = whole_namespace(HolderKind::DeletedNamespace, name, None);
+                    self.add_holder(holder, is_dropped);
+                }
+                // Its documents are given up, so `remove_files` needs no option to finish it.
+                Lifecycle::Reaped => {}
+            }
+            if searched_names.insert(name) {
+                let is_erased = targets.iter().any(|target| target.name == *name)
+                    || may_drop && relative.life() != Lifecycle::Live;
+                self.account_backups(name, is_erased, &subject).await?;
+            }
+            self.progress.advance();
+        }
+        self.account_former_relatives(family, &targets[0].name, &subject)
+            .await
+    }
+
+    async fn account_former_relatives(
+        &mut self,
+        family: &[Relative],
+        own_name: &NamespaceName,
+        subject: &Subject,
+    ) -> Result<()> {
+        let url = self.request.backup_url.as_deref();
+        let Some(repository) = holders::repository(&self.catalog.shared, own_name, url).await?
+        else {
+            return Ok(());
+        };
+        for name in family::former_names(self.catalog, family, &repository).await? {
+            match (self.request.reach.0)(&name) {
+                Reach::Hidden => self.report.n_hidden += 1,
+                reach => {
+                    let is_erased = reach == Reach::Erase && self.request.drops_deleted_namespaces;
+                    self.account_backups(&name, is_erased, subject).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn account_live(
+        &mut self,
+        namespace: &Arc<Namespace>,
+        is_target: bool,
+        subject: &Subject,
+    ) -> Result<()> {
+        if !is_target {
+            // Even without such a document now, its history may have one.
+            let view = namespace.live_view().await?;
+            let rows = match filter::bind(&subject.request, &view.schema) {
+                Ok(bound) => {
+                    Some(read::count_matching(namespace, &view, &bound, maintain::on_read).await?)
+                }
+                Err(_) => None,
+            };
+            self.add_holder(
+                whole_namespace(HolderKind::Branch, &namespace.name, rows),
+                false,
+            );
+        }
+        for holder in holders::snapshots(namespace, subject).await? {
+            let is_dropped = is_target && self.request.drops_snapshots && holder.rows.is_some();
+            if let Some(label) = holder
+                .name
+                .as_ref()
+                .filter(|_| is_dropped && !self.request.dry_run)
+            {
+                ignore(
+                    Code::SnapshotNotFound,
+                    maintain::delete_snapshot(namespace, label).await,
+                )?;
+            }
+            self.add_holder(holder, is_dropped);
+        }
+        Ok(())
+    }
+
+    async fn account_backups(
+        &mut self,
+        name: &NamespaceName,
+        is_erased: bool,
+        subject: &Subject,
+    ) -> Result<()> {
+        let url = self.request.backup_url.as_deref();
+        let Some(repository) = holders::repository(&self.catalog.shared, name, url).await? else {
+            return Ok(());
+        };
+        let may_drop = is_erased && self.request.drops_backups;
+        for holder in holders::backups(self.catalog, &repository, name, subject).await? {
+            let is_dropped = may_drop && holder.rows.is_some();
+            if let Some(label) = holder
+                .name
+                .as_ref()
+                .filter(|_| is_dropped && !self.request.dry_run)
+            {
+                ignore(Code::BackupNotFound, repository.erase(label).await)?;
+            }
+            self.add_holder(holder, is_dropped);
+        }
+        if is_erased && !self.request.dry_run {
+            // A deletion only logs a failure to remove its files.
+            repository.sweep().await?;
+        }
+        Ok(())
+    }
+
+    fn add_holder(&mut self, holder: Holder, is_dropped: bool) {
+        match is_dropped {
+            true => self.report.dropped.push(holder),
+            false => self.report.remaining.push(holder),
+        }
+    }
+
+    /// Deletes the files that nothing holds any more. Branches go first, since they release those of their sources.
+    async fn remove_files(
+        &mut self,
+        family: &[Relative],
+        targets: &[Arc<Namespace>],
+    ) -> Result<()> {
+        self.progress.begin("deleting files", family.len());
+        for Relative { namespace, .. } in family {
+            let position = targets
+                .iter()
+                .position(|target| target.id() == namespace.id());
+            if let Some(position) = position {
+                cut_history(namespace, &mut self.report.namespaces[position].rewritten).await?;
+            } else if namespace.view().state.life == Lifecycle::Reaped {
+                self.catalog.erase_dropped(namespace).await?;
+            }
+            self.progress.advance();
+        }
+        self.catalog.shared.clear_caches().await
+    }
+}
+
+fn whole_namespace(kind: HolderKind, name: &NamespaceName, rows: Option<u64>) -> Holder {
+    Holder {
+        kind,
+        namespace: name.clone(),
+        name: None,
+        rows,
+    }
+}
+
+fn ignore(code: Code, outcome: Result<()>) -> Result<()> {
+    outcome.or_else(|error| {
+        if error.code() == code {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
+}

@@ -1,0 +1,115 @@
+//! Erasure: removes deleted and replaced values from a namespace's segments, indexes, log and manifests.
+//!
+//! Owns: the rounds (`rewrite.rs`) and their cuts (`cut.rs`). Must not know: which documents to erase, branches, backups. Every step
+//! can be repeated, and the log records which are done. Reasons: `docs/decisions/0026-erasure-ends-history.md`.
+
+mod cut;
+mod rewrite;
+
+use std::sync::Arc;
+
+use super::commit::commit_in_lifecycle;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::erasure::ErasureStep;
+use crate::lsm::erasure_rules::{Deadline, DueErasure};
+use crate::lsm::state::Lifecycle;
+use crate::lsm::{Entry, State};
+use crate::namespace::Namespace;
+use crate::types::WalSeq;
+use crate::types::lock::Mutex;
+
+pub(crate) use self::cut::cut_history;
+pub(crate) use self::rewrite::run_round;
+
+/// The files that an erasure has replaced or removed in one namespace.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ErasureWork {
+    /// The keys of the segments that were rewritten.
+    pub segments: Vec<String>,
+    /// The keys of the vector indexes that were rebuilt or dropped.
+    pub vector_indexes: Vec<String>,
+    /// The files of segments, indexes and Iceberg snapshots that were deleted.
+    pub deleted_files: u64,
+    /// The position before which the log and the history are gone.
+    pub history_seq: WalSeq,
+}
+
+/// A step of an erasure, and how far it has come.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ErasureStage {
+    /// The step, in words.
+    pub step: &'static str,
+    /// The parts of it that are done.
+    pub done: u64,
+    /// All its parts.
+    pub total: u64,
+}
+
+/// The progress of an erasure, which others may watch.
+#[derive(Debug, Default)]
+pub struct ErasureProgress(Mutex<ErasureStage>);
+
+impl ErasureProgress {
+    /// The current step.
+    pub fn stage(&self) -> ErasureStage {
+        *self.0.lock()
+    }
+
+    pub(crate) fn begin(&self, step: &'static str, total: usize) {
+        let (done, total) = (0, total as u64);
+        *self.0.lock() = ErasureStage { step, done, total };
+    }
+
+    pub(crate) fn advance(&self) {
+        self.0.lock().done += 1;
+    }
+}
+
+/// Does what a deadline makes due in a namespace. Errors and cancel safety: as `run_round`.
+pub(crate) async fn meet_deadline(namespace: &Arc<Namespace>, deadline: Deadline) -> Result<()> {
+    let shared = &namespace.shared;
+    let due = |state: &State| deadline.due(state, shared.clock.now(), shared.options.history_ms);
+    let mut rewritten = ErasureWork::default();
+    let state = Arc::clone(&namespace.live_view().await?.state);
+    // Before a new round, which would hide a cut that a crash has left unfinished.
+    if due(&state) == DueErasure::Cut || state.first_unerased_block() > 0 {
+        cut_history(namespace, &mut rewritten).await?;
+    }
+    if due(&namespace.view().state) == DueErasure::Round {
+        run_round(namespace, &ErasureProgress::default(), &mut rewritten).await?;
+        let n_segments = rewritten.segments.len();
+        tracing::info!(namespace = %namespace.name, n_segments, "deleted values were erased from segments");
+    }
+    if due(&namespace.view().state) == DueErasure::Cut {
+        cut_history(namespace, &mut rewritten).await?;
+    }
+    Ok(())
+}
+
+/// Commits a step in a live namespace. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`.
+pub(crate) async fn commit_step(namespace: &Arc<Namespace>, step: ErasureStep) -> Result<WalSeq> {
+    commit_in_lifecycle(namespace, Lifecycle::Live, |_| Entry::Erase { step }).await
+}
+
+/// Checks that no documents were erased since the position of a snapshot or a backup. Errors: `Conflict`.
+pub(crate) fn check_unerased(namespace: &Namespace, state: &State, seq: WalSeq) -> Result<()> {
+    match state.erasure_mark() {
+        Some(mark) if seq < mark.seq => Err(erased_documents_error(&format!(
+            "documents of namespace `{}` were erased at {}, after the state to restore",
+            namespace.name,
+            mark.at.to_rfc3339()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The refusal of a restore or a merge that could bring back erased documents.
+pub(crate) fn erased_documents_error(cause: &str) -> Error {
+    Error::new(
+        ErrorKind::Conflict,
+        Code::ErasedDocuments,
+        format!(
+            "{cause}, which may still hold them: send `\"include_erased\": true`, and then erase them again"
+        ),
+    )
+}

@@ -1,0 +1,302 @@
+//! The route of erasure: its input, its receipt, its permission and its audit entries. `tests/sim/erasure` searches the objects.
+
+use serde_json::{Value, json};
+
+use super::{KEYS, OPERATOR, Server, all_rows, request_as, slow_rig, upsert};
+use crate::rig::{Rig, assert_includes, ids};
+
+const ERASE: &str = "/v1/namespaces/t/erase";
+
+impl Server {
+    async fn post(&self, path: &str, body: Value) -> Value {
+        self.admin("POST", &format!("/v1/namespaces/t/{path}"), body)
+            .await
+    }
+
+    async fn ids_of(&self, name: &str) -> Vec<u64> {
+        ids(&self
+            .admin("POST", &format!("/v2/namespaces/{name}/query"), all_rows())
+            .await)
+    }
+
+    /// Gives `t` the documents 1 to 3, with a snapshot, a backup and a branch.
+    async fn with_holders(self) -> Self {
+        self.write(upsert(1..=3)).await.ok();
+        self.post("snapshots", json!({"name": "s"})).await;
+        self.post("backups", json!({"name": "b"})).await;
+        self.admin(
+            "POST",
+            "/v2/namespaces/draft",
+            json!({"branch_from_namespace": "t"}),
+        )
+        .await;
+        self
+    }
+}
+
+#[tokio::test]
+async fn dry_run_names_the_holders_that_the_options_then_remove() {
+    let server = Server::new().await.with_holders().await;
+    let keys = server.rig.keys("").await;
+    let preview = server
+        .post(
+            "erase",
+            json!({"filters": ["n", "Lte", 2], "dry_run": true}),
+        )
+        .await;
+    let holders = json!([
+        {"kind": "branch", "namespace": "draft", "rows": 2},
+        {"kind": "snapshot", "namespace": "t", "name": "s", "rows": 2},
+        {"kind": "backup", "namespace": "t", "name": "b", "rows": 2},
+    ]);
+    assert_includes(
+        &preview,
+        json!({"dry_run": true, "rows_erased": 2, "dropped": []}),
+    );
+    for holder in holders.as_array().into_iter().flatten() {
+        assert!(
+            preview["remaining"]
+                .as_array()
+                .is_some_and(|all| all.contains(holder)),
+            "{preview}"
+        );
+    }
+    assert_eq!(server.rig.keys("").await, keys);
+    let everywhere = json!({"ids": [1, 2], "erase_branches": true, "drop_snapshots": true, "drop_backups": true});
+    let receipt = server.post("erase", everywhere).await;
+    let namespaces = json!([{"name": "t", "rows_erased": 2}, {"name": "draft", "rows_erased": 2}]);
+    assert_includes(
+        &receipt,
+        json!({"rows_erased": 4, "namespaces": namespaces, "remaining": []}),
+    );
+    let segment = receipt["namespaces"][0]["segments_rewritten"][0]
+        .as_str()
+        .expect("a key");
+    assert!(keys.iter().any(|key| key == segment) && server.rig.keys(segment).await.is_empty());
+    assert_eq!(
+        [server.ids_of("t").await, server.ids_of("draft").await],
+        [[3], [3]]
+    );
+}
+
+#[tokio::test]
+async fn branch_that_was_erased_with_its_source_can_be_merged() {
+    let server = Server::new().await.with_holders().await;
+    server
+        .post("erase", json!({"ids": [1], "erase_branches": true}))
+        .await;
+    server
+        .admin("POST", "/v2/namespaces/draft", upsert([4]))
+        .await;
+    server.post("merge", json!({"from": "draft"})).await;
+    assert_eq!(server.ids_of("t").await, [2, 3, 4]);
+}
+
+#[tokio::test]
+async fn nothing_brings_erased_documents_back_unless_the_request_says_so() {
+    let mut server = Server::new().await.with_holders().await;
+    let other = server.another().await;
+    let seq = other.query(OPERATOR, all_rows()).await.ok()["performance"]["as_of_seq"].take();
+    let earlier = json!({"rank_by": ["id", "asc"], "limit": 9, "as_of": {"seq": seq}});
+    server.write(upsert([4])).await.ok();
+    let latest = server.write(upsert([5])).await.ok()["seq"].take();
+    server.post("erase", json!({"ids": [1]})).await;
+    let call = async |path: &str, body| {
+        other
+            .call(OPERATOR, "POST", &format!("/v1/namespaces/t/{path}"), body)
+            .await
+    };
+    call("undo", json!({"since": {"seq": latest}}))
+        .await
+        .refused(410, "");
+    let mut past = earlier.clone();
+    past["as_of"]["seq"] = latest;
+    other.query(OPERATOR, past).await.refused(410, "");
+    let versions = other
+        .admin("GET", "/v1/namespaces/t/documents/1/history", Value::Null)
+        .await;
+    assert_eq!(
+        (&versions["versions"], &versions["before"]),
+        (&json!([]), &Value::Null)
+    );
+    for (path, mut body) in [
+        ("merge", json!({"from": "draft"})),
+        ("snapshots/s/restore", json!({"target": "u"})),
+        ("backups/b/restore", json!({"target": "v"})),
+        ("snapshots/s/restore", json!({})),
+        ("backups/b/restore", json!({})),
+    ] {
+        call(path, body.clone())
+            .await
+            .refused(409, "include_erased");
+        body["include_erased"] = json!(true);
+        call(path, body).await.ok();
+    }
+    assert_eq!(server.ids_of("t").await, [1, 2, 3]);
+    server
+        .admin("DELETE", "/v2/namespaces/t?purge=true", Value::Null)
+        .await;
+    call("backups/b/restore", json!({}))
+        .await
+        .refused(409, "include_erased");
+}
+
+#[tokio::test]
+async fn key_erases_and_learns_only_within_its_scope_and_the_audit_log_names_no_document() {
+    let server = Server::new().await.with_holders().await;
+    let (admin, eraser) = (
+        server.scoped("admin", "admin", &["t"]).await,
+        server.scoped("eraser", "erase", &["t"]).await,
+    );
+    let request = json!({"filters": ["n", "In", [1, 987_654]], "erase_branches": true});
+    server
+        .call(&admin, "POST", ERASE, request.clone())
+        .await
+        .refused(403, "the role `erase`");
+    let elsewhere = json!({"ids": [1], "destination_url": "memory://"});
+    server
+        .call(&eraser, "POST", ERASE, elsewhere)
+        .await
+        .refused(403, "`destination_url`");
+    let receipt = server.call(&eraser, "POST", ERASE, request).await;
+    assert!(!receipt.text.contains("draft"), "{}", receipt.text);
+    assert_includes(
+        &receipt.ok(),
+        json!({"rows_erased": 1, "hidden_namespaces": 1}),
+    );
+    assert_eq!(server.ids_of("draft").await, [1, 2, 3]);
+    let audit = server
+        .admin("GET", "/v1/admin/audit?page_size=2", Value::Null)
+        .await;
+    let entries = json!([
+        {"actor": "eraser", "action": "erase", "target": "t", "rows_erased": 1},
+        {"actor": "eraser", "action": "begin_erasure", "target": "t"},
+    ]);
+    assert_includes(&audit["entries"], entries);
+    assert!(!audit.to_string().contains("987654"), "{audit}");
+}
+
+#[tokio::test]
+async fn erasure_takes_hidden_documents_and_all_kinds_of_ids_whatever_the_quota_of_a_batch() {
+    let server = Server::new().await;
+    server.write(upsert(1..=5)).await.ok();
+    server.post("documents/1/soft-delete", Value::Null).await;
+    server
+        .write(json!({"upsert_rows": [{"id": 2}], "ttl_seconds": 1}))
+        .await
+        .ok();
+    server.rig.clock.advance_ms(2_000);
+    server
+        .set_quotas(
+            "t",
+            json!({"quotas": {"max_batch_size": 1, "max_vectors": 1}}),
+        )
+        .await;
+    assert_eq!(
+        server.post("erase", json!({"ids": [1, 2, 3, 3, 99]})).await["rows_erased"],
+        3
+    );
+    assert_eq!(server.ids_of("t").await, [4, 5]);
+    let uuid = "0191b2a4-7c1e-7000-8000-00000000000a";
+    for (kind, id) in [("uuid", uuid), ("string", "7")] {
+        let write = json!({"upsert_rows": [{"id": id}], "schema": {"id": kind}});
+        server
+            .admin("POST", &format!("/v2/namespaces/{kind}"), write)
+            .await;
+        let receipt = server
+            .admin(
+                "POST",
+                &format!("/v1/namespaces/{kind}/erase"),
+                json!({"ids": [id]}),
+            )
+            .await;
+        assert_eq!(receipt["rows_erased"], 1, "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn wrong_erasure_is_refused_and_changes_nothing() {
+    let server = Server::new().await;
+    server.write(upsert(1..=3)).await.ok();
+    let keys = server.rig.keys("").await;
+    for (path, body, status, part) in [
+        (ERASE, json!({}), 400, "found neither"),
+        (
+            ERASE,
+            json!({"ids": [1], "filters": ["n", "Eq", 1]}),
+            400,
+            "found both",
+        ),
+        (ERASE, json!({"ids": []}), 400, "at least one id"),
+        (
+            ERASE,
+            json!({"ids": [1.5]}),
+            422,
+            "unsigned integers or strings",
+        ),
+        (ERASE, json!({"ids": ["one"]}), 400, "id"),
+        (
+            ERASE,
+            json!({"filters": ["mistyped", "NotEq", 1]}),
+            400,
+            "mistyped",
+        ),
+        (ERASE, json!({"ids": [1], "dryrun": true}), 400, "dry_run"),
+        (
+            "/v1/namespaces/t/erase?dry_run=true",
+            json!({"ids": [1]}),
+            400,
+            "JSON body",
+        ),
+        (
+            "/v1/namespaces/missing/erase",
+            json!({"ids": [1]}),
+            404,
+            "missing",
+        ),
+    ] {
+        server
+            .call(OPERATOR, "POST", path, body)
+            .await
+            .refused(status, part);
+    }
+    assert_eq!(server.rig.keys("").await, keys);
+    let older = Server::with_rig(Rig::with(|options| options.format_level = 14), |_| {}).await;
+    older.write(upsert([1])).await.ok();
+    let key = json!({"name": "k", "role": "erase", "namespaces": "*"});
+    for (path, body) in [(ERASE, json!({"ids": [1]})), (KEYS, key)] {
+        older
+            .call(OPERATOR, "POST", path, body)
+            .await
+            .refused(400, "`wal.format_level` 15");
+    }
+    assert!(older.rig.keys("access/").await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn running_erasure_tells_its_progress_and_then_its_receipt() {
+    let server = Server::with_rig(slow_rig(), |_| {})
+        .await
+        .with_holders()
+        .await;
+    let mut request = request_as(OPERATOR, "POST", ERASE, json!({"ids": [1]}));
+    request
+        .headers_mut()
+        .insert("prefer", "respond-async, wait=0".parse().expect("a header"));
+    let token = server.send(request).await.ok()["token"].take();
+    let path = format!(
+        "/v1/namespaces/t/operations/{}",
+        token.as_str().expect("a token")
+    );
+    let mut steps = Vec::new();
+    let status = loop {
+        let mut status = server.admin("GET", &path, Value::Null).await;
+        if status["status"] == "finished" {
+            break status;
+        }
+        steps.push(status["progress"]["step"].take());
+        elacsym::runtime::clock::sleep_ms(1).await;
+    };
+    assert!(steps.contains(&json!("rewriting segments")), "{steps:?}");
+    assert_eq!(status["result"]["success"]["rows_erased"], 1, "{status}");
+}

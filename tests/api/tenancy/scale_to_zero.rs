@@ -1,0 +1,106 @@
+//! Servers that work only during requests, and the runs that do the rest. `tests/deployment` freezes and kills real ones.
+
+use elacsym::engine::{RunOptions, RunReport};
+use elacsym::runtime::clock::sleep_ms;
+use serde_json::{Value, json};
+
+use super::{KEYS, OPERATOR, Server, all_rows, upsert};
+use crate::rig::{Rig, ids};
+
+const HOUR_MS: u64 = 3_600_000;
+
+async fn server(rig: Rig) -> Server {
+    Server::with_rig(rig, |settings| settings.server.scale_to_zero = true).await
+}
+
+fn rig() -> Rig {
+    Rig::with(|options| {
+        (options.scales_to_zero, options.flush_slots) = (true, 8);
+        options.compaction.policy.fan_in = 2;
+    })
+}
+
+async fn maintain(rig: &mut Rig, time_limit_ms: u64) -> RunReport {
+    let options = RunOptions {
+        time_limit_ms,
+        sweep_interval_ms: HOUR_MS,
+    };
+    let job = rig.another();
+    let report = job.engine.jobs().run_once(options).await.expect("a run");
+    job.engine.finish().await;
+    assert!(report.failures.is_empty(), "{report:?}");
+    report
+}
+
+#[tokio::test(start_paused = true)]
+async fn server_makes_no_request_between_requests_and_bounds_its_tail_without_maintenance() {
+    let server = server(rig()).await;
+    for id in 0..40 {
+        server.write(upsert([id])).await.ok();
+        assert_eq!(
+            ids(&server.query(OPERATOR, all_rows()).await.ok()).len() as u64,
+            id + 1
+        );
+        let metadata = server
+            .admin("GET", "/v2/namespaces/t/metadata", Value::Null)
+            .await;
+        assert!(
+            metadata["index"]["unindexed_rows"].as_u64() <= Some(8),
+            "{metadata}"
+        );
+        let counts = server.rig.store.snapshot();
+        sleep_ms(HOUR_MS).await;
+        assert_eq!(server.rig.store.snapshot(), counts);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn maintenance_visits_only_written_namespaces_between_sweeps() {
+    let mut server = server(rig()).await;
+    for name in ["a", "b", "t"] {
+        server
+            .admin("POST", &format!("/v2/namespaces/{name}"), upsert([0]))
+            .await;
+    }
+    let report = maintain(&mut server.rig, 0).await;
+    assert!(report.is_out_of_time && report.flushes == 0, "{report:?}");
+    let report = maintain(&mut server.rig, HOUR_MS).await;
+    assert!(report.has_swept && report.flushes == 3, "{report:?}");
+    let mut n_merges = 0;
+    for id in 1..6 {
+        server.write(upsert([id])).await.ok();
+        let report = maintain(&mut server.rig, HOUR_MS).await;
+        assert_eq!(
+            (report.namespaces, report.flushes, report.has_swept),
+            (1, 1, false)
+        );
+        n_merges += report.merges;
+    }
+    assert!(n_merges > 0);
+    assert_eq!(maintain(&mut server.rig, HOUR_MS).await.namespaces, 0);
+    server.rig.clock.advance_ms(HOUR_MS);
+    assert_eq!(maintain(&mut server.rig, HOUR_MS).await.namespaces, 3);
+    assert_eq!(server.rig.findings().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn server_that_was_frozen_knows_what_others_have_changed_meanwhile() {
+    let mut frozen = server(rig()).await;
+    let other = frozen.another().await;
+    other.write(upsert([1])).await.ok();
+    let key = other.scoped("app", "read", &["*"]).await;
+    frozen.query(&key, all_rows()).await.ok();
+    other
+        .admin("DELETE", &format!("{KEYS}/app"), Value::Null)
+        .await;
+    other.set_status("t", "read_only").await;
+    frozen.rig.clock.advance_ms(frozen.settings.auth.refresh_ms);
+    frozen
+        .query(&key, all_rows())
+        .await
+        .refused(401, "not valid");
+    frozen
+        .write(json!({"deletes": [1]}))
+        .await
+        .refused(403, "read-only");
+}
