@@ -1,8 +1,9 @@
 import pytest
 from collector import Collector
 from fronts import NameServer
-from processes import Processes, eventually, free_address, http
-from proxy import KEY, SECRET, Proxy
+from minio import start_minio
+from processes import Processes, free_address
+from proxy import Proxy
 
 
 @pytest.fixture
@@ -28,11 +29,7 @@ def dns():
 def minio(tmp_path_factory):
     with Processes(tmp_path_factory.mktemp("minio")) as processes:
         address = free_address()
-        settings = {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_BROWSER": "off"}
-        processes.start(["minio", "server", "data", "--address", address], settings)
-        eventually(lambda: http(f"http://{address}/minio/health/cluster")[0] == 200)
-        for command in (["mb"], ["anonymous", "set", "public"]):
-            processes.run(["mc", *command, "store/test"], {"MC_HOST_store": f"http://{KEY}:{SECRET}@{address}"})
+        start_minio(processes, address)
         yield address
 
 

@@ -1,5 +1,6 @@
 """Processes on loopback that end with a test, and a client for the server."""
 
+import itertools
 import json
 import os
 import socket
@@ -58,7 +59,7 @@ class Processes:
     """The processes of a test. They inherit no variable but PATH."""
 
     def __init__(self, folder):
-        self.folder, self.started = folder, []
+        self.folder, self.started, self.numbers = folder, [], itertools.count()
 
     def __enter__(self):
         return self
@@ -70,7 +71,7 @@ class Processes:
             print(process.log.read_text()[-2_000:])
 
     def start(self, command, environment=None):
-        log = self.folder / f"{len(self.started)}.log"
+        log = self.folder / f"{next(self.numbers)}.log"
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder)} | OFFLINE | (environment or {})
         with log.open("w") as out:
             process = subprocess.Popen(

@@ -6,8 +6,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from minio import keys
 from processes import BINARY
-from proxy import OneWriteASecond, checks_then_writes, error, ignores_conditions, lacks_conditions
+from proxy import KEY, SECRET, OneWriteASecond, checks_then_writes, error, ignores_conditions, lacks_conditions
 
 
 def test_per_key_write_throttling_fails_no_start_or_write(processes, store):
@@ -26,6 +27,10 @@ def test_per_key_write_throttling_fails_no_start_or_write(processes, store):
         assert "WARN" not in server.log()
 
 
+def checks_then_writes_rarely(request):
+    return "/races/50" in request.path and checks_then_writes(request)
+
+
 UNFIT = [
     (ignores_conditions, "create_twice"),
     (checks_then_writes, "create_race"),
@@ -40,6 +45,19 @@ def test_store_without_put_if_absent_is_refused_even_with_a_copied_bucket(proces
         processes.serve(store.settings | {"ELACSYM_STORAGE__ENDPOINT": f"http://{store.upstream}"}).write(1)
     store.quirk = quirk
     assert reason in processes.refusal(store.settings)
+
+
+@pytest.mark.parametrize(
+    "quirk, reason", [*UNFIT, (checks_then_writes_rarely, "conditional writes to a key"), (lambda request: None, None)]
+)
+def test_thorough_doctor_names_the_cause_and_leaves_no_object_and_no_secret(processes, store, quirk, reason):
+    processes.serve(store.settings).stop()
+    keys_before, store.quirk = keys(store), quirk
+    report = processes.run([BINARY, "doctor", "--thorough"], store.settings, status=1 if reason else 0)
+    assert (reason or "result: passed") in report
+    assert keys(store) == keys_before
+    for secret in (KEY, SECRET, "127.0.0.1", store.settings["ELACSYM_STORAGE__URL"].split("/")[-1]):
+        assert secret not in report
 
 
 @pytest.mark.parametrize("quirk", [ignores_conditions, lacks_conditions])
