@@ -181,7 +181,7 @@ fn unrecognised_header_flag_is_refused_as_an_unknown_format() {
 #[test]
 fn unrecognised_log_entry_kind_is_refused_as_an_unknown_format() {
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
-        for kind in [0_u16, 16, 24, 255, u16::MAX] {
+        for kind in [0_u16, 16, 25, 255, u16::MAX] {
             let mut bytes = golden.read();
             bytes[SLOT_KIND_AT..SLOT_KIND_AT + 2].copy_from_slice(&kind.to_le_bytes());
             reseal(&mut bytes, golden.header_bytes);
@@ -255,7 +255,8 @@ fn nonzero_reserved_header_byte_is_refused_as_an_unknown_format() {
 }
 
 /// Fields that hold maps with arbitrary keys. `change`, `limit` and `numbering` map the name of a variant to its fields.
-const MAPS: [&str; 13] = [
+const MAPS: [&str; 14] = [
+    "context",
     "change",
     "limit",
     "numbering",

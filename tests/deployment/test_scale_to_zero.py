@@ -10,6 +10,7 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 import yaml
@@ -107,12 +108,13 @@ def test_frozen_and_killed_servers_lose_nothing_and_read_nothing_stale(processes
         return json.loads(text)
 
     def maintain():
-        while time.monotonic() < ends_at:
-            time.sleep(min(60, SECONDS / 5))
+        while not has_ended.wait(min(60, SECONDS / 5)):
             print(processes.run([BINARY, "maintain", "--time-limit", "50s"], settings).splitlines()[-1])
             counts["runs"] += 1
 
-    with ThreadPoolExecutor(1) as pool:
+    has_ended = threading.Event()
+    with ThreadPoolExecutor(1) as pool, ExitStack() as stack:
+        stack.callback(has_ended.set)
         maintenance = pool.submit(maintain)
         while time.monotonic() < ends_at:
             counts["writes"] += 1
@@ -129,7 +131,7 @@ def test_frozen_and_killed_servers_lose_nothing_and_read_nothing_stale(processes
             stats = call("v1/namespaces/books/stats")
             longest_tail = max(longest_tail, stats["seq"] - stats["flushed_seq"])
             time.sleep(SECONDS / 9_000)
-        maintenance.result()
+    maintenance.result()
     print(dict(counts), f"longest tail: {longest_tail} commits")
     assert longest_tail <= TAIL_COMMITS_MAX + 2
     assert counts["kills"] and counts["runs"] >= 2

@@ -115,8 +115,8 @@ async fn reap_leaves_only_the_birth_record_and_a_manifest_and_frees_the_name() {
     assert_eq!((told.namespaces, told.objects), (1, n_keys - 1));
     assert_eq!(keys_of(&bucket, id).await.len() as u64, n_keys);
     let reaped = reap(&engine).await;
-    // Includes the slot that ended the log.
-    assert_eq!((reaped.namespaces, reaped.objects), (1, n_keys));
+    // Includes the two slots that ended the log.
+    assert_eq!((reaped.namespaces, reaped.objects), (1, n_keys + 1));
     let left = keys_of(&bucket, id).await;
     assert_eq!(left.len(), 2, "{left:?}");
     assert!(left[0].ends_with("/genesis") && left[1].contains("/manifest/"));

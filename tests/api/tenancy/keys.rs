@@ -134,7 +134,7 @@ async fn invalid_key_admin_request_reports_the_cause_and_changes_nothing() {
         (json!({"name": null}), 422, "name"),
         (json!({"name": "a b"}), 400, "invalid key name"),
         (json!({"name": "root"}), 409, "already exists"),
-        (json!({"role": "owner"}), 400, "`read`, `write` or `admin`"),
+        (json!({"role": "owner"}), 400, "`admin` or `erase`"),
         (json!({"namespaces": null}), 422, "namespaces"),
         (json!({"namespaces": []}), 400, "`*` for all"),
         (json!({"namespaces": ["a*b"]}), 400, "`acme-*`"),
