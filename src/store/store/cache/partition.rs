@@ -38,6 +38,8 @@ pub(super) struct Partition {
     cache: ArcSwap<Cache>,
     /// Whether a part was queued since the last look at the writer.
     is_offered: AtomicBool,
+    /// Whether a clearing has run since then, which starts the count of writes anew.
+    is_cleared: AtomicBool,
 }
 
 /// The place and the sizes of a partition.
@@ -53,6 +55,7 @@ impl Partition {
         Ok(Self {
             cache: ArcSwap::from_pointee(layout.open().await?),
             is_offered: AtomicBool::new(false),
+            is_cleared: AtomicBool::new(false),
             layout,
         })
     }
@@ -79,6 +82,10 @@ impl Partition {
             sleep_ms(period_ms).await;
             let is_offered = self.is_offered.swap(false, Ordering::Relaxed);
             let now = n_writes();
+            if self.is_cleared.swap(false, Ordering::Relaxed) {
+                (writes_before, is_waiting, is_broken) = (now, false, false);
+                continue;
+            }
             let is_unchanged = std::mem::replace(&mut writes_before, now) == now;
             is_broken |= is_unchanged && is_waiting;
             is_waiting = is_unchanged && is_offered;
@@ -99,6 +106,7 @@ impl Partition {
 
     /// Removes the files, and goes on with empty ones. Writes in between reach only the removed files.
     pub(super) async fn clear(&self) -> foyer::Result<()> {
+        self.is_cleared.store(true, Ordering::Relaxed);
         match tokio::fs::remove_dir_all(&self.layout.folder).await {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 return Err(foyer::Error::io_error(error));
@@ -106,6 +114,7 @@ impl Partition {
             _ => {}
         }
         let old_cache = self.cache.swap(Arc::new(self.layout.open().await?));
+        self.is_cleared.store(true, Ordering::Relaxed);
         // The space of a removed file is free once it is closed. After failed writes, that may panic or never end.
         let closing = AssertUnwindSafe(old_cache.close()).catch_unwind();
         drop(within_ms(CHECK_MS.0, closing).await);
