@@ -1,6 +1,6 @@
 //! A single run over a bucket that does what the background loops would, for servers that have none.
 //!
-//! It visits the namespaces that dirty hints name, and then sweeps over all. A sweep that runs out of time leaves its place in the
+//! A run visits the namespaces that dirty hints name, and then sweeps over all. A sweep that runs out of time leaves its place in the
 //! bucket, for the next run. Runs may overlap with each other and with any server.
 
 use std::collections::{BTreeMap, BTreeSet};

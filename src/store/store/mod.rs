@@ -169,7 +169,7 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     }
     /// Lists up to `limit` keys that start with `prefix` (a plain string prefix) and sort after `start_after`, in byte order.
     ///
-    /// Some stores walk folders, which puts `a/b` before `a.b`. So no name in a folder may continue that of a folder beside it with a
+    /// Stores that walk folders put `a/b` before `a.b`. So no name in a folder may continue that of a folder beside it with a
     /// byte below `/`.
     async fn list(
         &self,
