@@ -10,7 +10,7 @@ mod deadline;
 mod finder;
 mod own_hints;
 mod schedule;
-mod scheduled;
+mod single_run;
 mod sweep;
 mod tails;
 #[cfg(test)]
@@ -34,7 +34,7 @@ use finder::Finder;
 
 pub use self::backfill::ModelLoading;
 pub use self::census::Census;
-pub use self::scheduled::{RunOptions, RunReport};
+pub use self::single_run::{RunOptions, RunReport};
 pub use self::tails::UnflushedTail;
 
 /// Settings of the background loop.

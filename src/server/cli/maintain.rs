@@ -9,7 +9,7 @@ use super::{SettingsArgs, startup};
 use crate::config::Settings;
 use crate::db::{Node, Parts};
 use crate::engine::{RunOptions, RunReport};
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 use crate::observability::log;
 use crate::runtime::Shutdown;
 use crate::runtime::clock::within_ms;
@@ -85,7 +85,8 @@ async fn run(settings: &Settings, args: &MaintainArgs) -> Result<()> {
             engine.fleet().delete_old_statuses().await?;
         }
         print_report(&report);
-        let first_failure = report.failures.into_iter().next();
+        let mut failures = report.failures.into_iter();
+        let first_failure = failures.find(|(_, error)| !is_revoked(error));
         first_failure.map_or(chores, |(name, error)| {
             Err(error.within(&format!("namespace `{name}`")))
         })
@@ -100,9 +101,19 @@ async fn run(settings: &Settings, args: &MaintainArgs) -> Result<()> {
     outcome
 }
 
+/// A customer who revokes a key is no failure of the job.
+fn is_revoked(error: &Error) -> bool {
+    error.code() == Code::EncryptionKeyUnavailable
+}
+
 fn print_report(report: &RunReport) {
     for (name, error) in &report.failures {
-        println!("{name}: failed: {}", error.chain());
+        let verdict = if is_revoked(error) {
+            "skipped"
+        } else {
+            "failed"
+        };
+        println!("{name}: {verdict}: {}", error.chain());
     }
     let ending = match (report.is_out_of_time, report.has_swept) {
         (true, _) => "; out of time, the next run goes on",

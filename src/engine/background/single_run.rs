@@ -163,28 +163,27 @@ impl Run<'_> {
         outcome
     }
 
-    /// Visits a namespace, and returns whether it is left without unflushed rows.
-    async fn visit(&self, name: NamespaceName) -> bool {
+    /// Visits a namespace, and returns whether it is left without unflushed rows; `None` at the time limit.
+    async fn visit(&self, name: NamespaceName) -> Option<bool> {
         let (jobs, visited_name) = (self.jobs.clone(), name.clone());
         let outcome = self
             .in_time(async move { jobs.visit(&visited_name).await })
-            .await;
+            .await?;
         let mut report = self.report.lock();
-        match outcome {
-            None => false,
-            Some(Ok(visit)) => {
+        Some(match outcome {
+            Ok(visit) => {
                 report.namespaces += 1;
                 report.flushes += visit.flushes;
                 report.merges += visit.merges;
                 report.deleted_objects += visit.deleted_objects;
                 !visit.is_dirty
             }
-            Some(Err(error)) if error.code() == Code::NamespaceNotFound => true,
-            Some(Err(error)) => {
+            Err(error) if error.code() == Code::NamespaceNotFound => true,
+            Err(error) => {
                 report.failures.push((name, error));
                 false
             }
-        }
+        })
     }
 
     /// Visits the namespaces that hints name, and replaces those hints by one for what is left.
@@ -193,7 +192,7 @@ impl Run<'_> {
         let (keys, names) = read_hints(&*shared.bucket).await?;
         let this = &*self;
         let visit = |(id, name): (NamespaceId, NamespaceName)| async move {
-            (!this.visit(name.clone()).await).then_some((id, name))
+            (this.visit(name.clone()).await != Some(true)).then_some((id, name))
         };
         let visits = stream::iter(names.clone())
             .map(visit)
@@ -222,39 +221,48 @@ impl Run<'_> {
         }
         let mut place =
             text.and_then(|text| NamespaceName::parse(text.strip_prefix("after ")?).ok());
+        let mut is_first_page = true;
         while self.remaining_ms() > 0 {
             let page = catalog.list("", place.as_ref(), NAMES_PER_PAGE).await?;
-            // One namespace that takes too long must not keep the next run from those after it.
-            let begun_name = Mutex::new(place.clone());
-            let visit = |name: NamespaceName| {
-                let is_due = self.remaining_ms() > 0;
-                if is_due {
-                    *begun_name.lock() = Some(name.clone());
+            // One namespace that takes too long must not keep every run from those after it.
+            let n_given_up = usize::from(is_first_page && self.remaining_ms() > 0);
+            is_first_page = false;
+            let Some(n_done) = self.visit_page(&page.names).await else {
+                place = page.next_after;
+                if place.is_some() {
+                    continue;
                 }
-                async move { is_due && (self.hinted_names.contains(&name) || self.visit(name).await) }
-            };
-            let last_name = page.names.last().cloned().or(place);
-            let visits = stream::iter(page.names)
-                .map(visit)
-                .buffer_unordered(VISITS_AT_ONCE);
-            visits.count().await;
-            place = begun_name.into_inner();
-            if page.next_after.is_none() && place == last_name {
                 self.report.lock().has_swept = true;
-                return Ok(shared
-                    .bucket
-                    .put(path::SWEEP, format!("ended {}", now.0).into())
-                    .await?);
-            }
+                return self.put_place(format!("ended {}", now.0)).await;
+            };
+            place = match n_done.max(n_given_up) {
+                0 => place,
+                n_passed if n_passed == page.names.len() => page.next_after,
+                n_passed => page.names.get(n_passed - 1).cloned(),
+            };
+            break;
         }
         self.report.lock().is_out_of_time = true;
         match place {
-            Some(name) => Ok(shared
-                .bucket
-                .put(path::SWEEP, format!("after {name}").into())
-                .await?),
-            None => Ok(()),
+            Some(name) => self.put_place(format!("after {name}")).await,
+            None => Ok(shared.bucket.delete(path::SWEEP).await?),
         }
+    }
+
+    /// Visits the namespaces that no hint has named. Returns the position of the first that the time limit has cut short, if any.
+    async fn visit_page(&self, names: &[NamespaceName]) -> Option<usize> {
+        let visit = |(position, name): (usize, NamespaceName)| async move {
+            let is_hinted = self.hinted_names.contains(&name);
+            (!is_hinted && self.visit(name).await.is_none()).then_some(position)
+        };
+        let visits = stream::iter(names.iter().cloned()).enumerate().map(visit);
+        let positions: Vec<Option<usize>> = visits.buffer_unordered(VISITS_AT_ONCE).collect().await;
+        positions.into_iter().flatten().min()
+    }
+
+    async fn put_place(&self, text: String) -> Result<()> {
+        let bucket = &self.jobs.shared.bucket;
+        Ok(bucket.put(path::SWEEP, text.into()).await?)
     }
 }
 
