@@ -52,7 +52,7 @@ pub struct Round {
 pub struct ErasureMark {
     /// The entry.
     pub seq: WalSeq,
-    /// The start of the request, which is the same in all branches that it erased.
+    /// The start of the request, by its node's clock.
     pub at: Timestamp,
 }
 

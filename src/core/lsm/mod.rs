@@ -27,6 +27,7 @@ mod receipt;
 pub mod segment;
 mod segment_list;
 pub mod settings;
+pub mod shared_erasures;
 pub mod state;
 pub mod tail;
 #[cfg(test)]

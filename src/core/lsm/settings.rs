@@ -26,6 +26,8 @@ const MERGE_KEY_PREFIX: &str = "merge.";
 pub const MERGE_LINEAGE: &str = "merge.lineage.";
 /// The key, in a source, that a merge changes to stop those that it replaces.
 pub const MERGE_FENCE: &str = "merge.fence";
+/// The key, in a branch, of the last erasure in its source up to which none has left it out.
+pub(super) const MERGE_ERASURE: &str = "merge.erasure";
 /// The prefix of the key, in a source, of an attribute that a restore has taken away. Its number follows.
 pub(super) const MERGE_LOST: &str = "merge.lost.";
 /// The prefix of the key of a vector attribute that a model has filled. Its number and name follow.
@@ -107,7 +109,10 @@ pub fn inherited(config: &BTreeMap<String, String>) -> BTreeMap<String, String> 
     fork_config
 }
 
-fn parse_setting<T: FromStr>(config: &BTreeMap<String, String>, name: &str) -> Option<T> {
+pub(super) fn parse_setting<T: FromStr>(
+    config: &BTreeMap<String, String>,
+    name: &str,
+) -> Option<T> {
     config.get(name).and_then(|value| value.parse().ok())
 }
 

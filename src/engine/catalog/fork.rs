@@ -20,8 +20,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::record::{self, Genesis, NameRecord};
 use crate::lsm::state::Lifecycle;
-use crate::lsm::{Checkpoint, Entry, Parent, Snapshot, State, settings};
-use crate::lsm::{checkpoint, erasure};
+use crate::lsm::{Checkpoint, Entry, Parent, Snapshot, State, checkpoint, settings};
 use crate::maintain;
 use crate::manifest::{self, pins};
 use crate::namespace::{Log, Namespace, admit_creation, not_found, snapshot_in};
@@ -153,13 +152,13 @@ async fn branch_point(
     snapshot: Option<&str>,
 ) -> Result<(Checkpoint, Option<Snapshot>)> {
     let Some(name) = snapshot else {
-        return Ok((maintain::checkpoint(source).await?.0, None));
+        let (checkpoint, state) = maintain::checkpoint(source).await?;
+        return Ok((checkpoint.for_branch_of(&state), None));
     };
-    let snapshot = snapshot_in(&source.live_view().await?.state, &source.name, name)?;
-    Ok((
-        Checkpoint::of(&source.snapshot_state(snapshot).await?, snapshot.seq),
-        Some(snapshot),
-    ))
+    let state = Arc::clone(&source.live_view().await?.state);
+    let snapshot = snapshot_in(&state, &source.name, name)?;
+    let checkpoint = Checkpoint::of(&source.snapshot_state(snapshot).await?, snapshot.seq);
+    Ok((checkpoint.for_branch_of(&state), Some(snapshot)))
 }
 
 /// Pins the objects of a checkpoint. Returns whether they were still live once the pin was in place.
@@ -173,12 +172,10 @@ async fn pin(
         .objects()
         .map(|object| object.path.clone())
         .collect();
-    if !objects.is_empty() {
-        pins::create(&*source.shared.bucket, source.id(), branch, objects).await?;
-    } else if source.shared.options.format_level < erasure::LEVEL {
-        // From that level on, an erasure tells by the source's level that it may have branches.
+    if objects.is_empty() {
         return Ok(true);
     }
+    pins::create(&*source.shared.bucket, source.id(), branch, objects).await?;
     let is_pin_held = |state: &State| match state.life {
         Lifecycle::Live => Ok(snapshot
             .is_some_and(|snapshot| state.has_snapshot_of(snapshot.manifest))

@@ -262,15 +262,14 @@ impl History {
         )
     }
 
-    /// Checks the format level, the namespace and the filter of an erasure. Errors: `InvalidRequest`, `NotFound`, `Unavailable`.
+    /// Checks an erasure in the namespace that it names, and changes nothing. Errors: `InvalidRequest`, `NotFound`, `Unavailable`.
     #[boxed]
     pub async fn check_erasure(&self, name: &NamespaceName, request: &Erase) -> Result<()> {
-        self.shared
-            .options
-            .check_level("erasure", crate::lsm::erasure::LEVEL)?;
-        let view = |namespace: Arc<Namespace>| async move { namespace.live_view().await };
-        let view = self.catalog.with_namespace(name, view).await?;
-        crate::filter::bind(&request.filter, &view.schema).map(drop)
+        let check = |namespace| {
+            let request = request.clone();
+            async move { super::check_erasure(&namespace, &request).await }
+        };
+        self.catalog.with_namespace(name, check).await
     }
 
     /// Deletes documents, and removes them and all other deleted values from the files and the history of a namespace.

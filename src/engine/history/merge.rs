@@ -73,23 +73,15 @@ pub struct MergeReport {
 
 /// A request, and the last erasure in the source when it began.
 struct MergeRun<'a> {
-    request: &'a Merge,
+    merge: &'a Merge,
     erasure: Option<ErasureMark>,
-}
-
-impl std::ops::Deref for MergeRun<'_> {
-    type Target = Merge;
-
-    fn deref(&self) -> &Merge {
-        self.request
-    }
 }
 
 /// A pass over the changes of a branch.
 struct MergePass<'a> {
     source: &'a Arc<Namespace>,
     branch: &'a Arc<Namespace>,
-    request: &'a MergeRun<'a>,
+    run: &'a MergeRun<'a>,
     bases: Bases,
     /// The views of the base and of unfinished merges, then the state to merge.
     states: Vec<Arc<View>>,
@@ -115,26 +107,25 @@ pub(crate) async fn merge(
     if !includes_erased && !request.dry_run {
         check_erasures(&ours.state, branch, &newest_view.state)?;
     }
-    let request = &MergeRun {
-        request,
+    let run = &MergeRun {
+        merge: request,
         erasure: ours.state.erasure_mark(),
     };
     let _memory = reserve_memory(source).await?;
-    let (report, unfinished_head) = check(source, branch, request).await?;
+    let (report, unfinished_head) = check(source, branch, run).await?;
     if request.dry_run {
         return Ok(report);
     }
     refuse_conflicts(request, report.n_conflicts, &report.conflicts)?;
-    commit(source, branch, request, unfinished_head).await
+    commit(source, branch, run, unfinished_head).await
 }
 
 /// Checks that the source has erased nothing that the branch may still have.
 fn check_erasures(source: &State, branch: &Namespace, branch_state: &State) -> Result<()> {
-    let branch_erased_at = branch_state.erasure_mark().map(|mark| mark.at);
     match source.erasure_mark() {
-        Some(mark) if branch_state.created_at <= mark.at && branch_erased_at != Some(mark.at) => {
+        Some(mark) if !branch_state.shares_erasures_of(source) => {
             Err(erased_documents_error(&format!(
-                "documents of the source were erased at {}, but not in branch `{}`",
+                "documents of the source were erased, last at {}, and not each time in branch `{}`",
                 mark.at.to_rfc3339(),
                 branch.name
             )))
@@ -147,14 +138,13 @@ fn check_erasures(source: &State, branch: &Namespace, branch_state: &State) -> R
 async fn check(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
-    request: &MergeRun<'_>,
+    run: &MergeRun<'_>,
 ) -> Result<(MergeReport, Option<MergeHead>)> {
     let mut newest_view = branch.live_view().await?;
     for _ in 0..COMMIT_ATTEMPTS_MAX {
         let bases = Bases::from_state(source, branch, &newest_view.state)?;
         let dry_run_result = async {
-            let mut pass =
-                MergePass::new(source, branch, request, bases.clone(), &newest_view).await?;
+            let mut pass = MergePass::new(source, branch, run, bases.clone(), &newest_view).await?;
             let matches_newest_view = |view: &mut Arc<View>| {
                 newest_view.first_unflushed_seq().is_none()
                     && view.state.segments == newest_view.state.segments
@@ -185,7 +175,7 @@ async fn check(
 async fn commit(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
-    request: &MergeRun<'_>,
+    run: &MergeRun<'_>,
     unfinished_head: Option<MergeHead>,
 ) -> Result<MergeReport> {
     let (head, is_resumed) = bases::take_head(branch, unfinished_head).await?;
@@ -199,7 +189,7 @@ async fn commit(
         if is_resumed || bases.heads.len() > 1 {
             bases::fence(source, &head).await?;
         }
-        let mut pass = MergePass::new(source, branch, request, bases.clone(), &newest_view).await?;
+        let mut pass = MergePass::new(source, branch, run, bases.clone(), &newest_view).await?;
         pass.should_write = true;
         let lineage = pass.run().await;
         commits = pass.report.commits;
@@ -250,7 +240,7 @@ impl<'a> MergePass<'a> {
     async fn new(
         source: &'a Arc<Namespace>,
         branch: &'a Arc<Namespace>,
-        request: &'a MergeRun<'a>,
+        run: &'a MergeRun<'a>,
         bases: Bases,
         newest_view: &Arc<View>,
     ) -> Result<Self> {
@@ -259,7 +249,7 @@ impl<'a> MergePass<'a> {
         Ok(Self {
             source,
             branch,
-            request,
+            run,
             bases,
             states,
             lineage,
@@ -322,7 +312,7 @@ impl<'a> MergePass<'a> {
             ours: &view.schema,
             lineage: &lineage,
             derived: &derived.without_texts(|source| lineage.is_dropped(source)),
-            on_conflict: self.request.on_conflict,
+            on_conflict: self.run.merge.on_conflict,
             base_time: self.bases.base.created_at,
             now: self.source.shared.clock.now(),
         })
@@ -352,7 +342,7 @@ impl<'a> MergePass<'a> {
         for _ in 0..COMMIT_ATTEMPTS_MAX {
             let view = self.source.live_view().await?;
             if self.should_write {
-                if view.state.erasure_mark() != self.request.erasure {
+                if view.state.erasure_mark() != self.run.erasure {
                     return Err(maintain::contended_error(self.source));
                 }
                 let newest_view = self.branch.live_view().await?;
@@ -372,13 +362,13 @@ impl<'a> MergePass<'a> {
                 Commits::from_documents(documents.iter().map(|(_, fields)| fields.as_ref()));
             let mut seq = None;
             if self.should_write {
-                refuse_conflicts(self.request, conflicts.len() as u64, &conflicts)?;
+                refuse_conflicts(self.run.merge, conflicts.len() as u64, &conflicts)?;
             }
             if self.should_write && (!documents.is_empty() || schema != view.schema) {
                 let replacement = Replacement {
                     schema: Arc::clone(&schema),
                     documents,
-                    author: self.request.author.clone(),
+                    author: self.run.merge.author.clone(),
                     undo: None,
                 };
                 let Some(outcome) = write::replace(self.source, &view, replacement).await? else {

@@ -23,8 +23,8 @@ use std::sync::Arc;
 
 pub use self::copy::CopyReport;
 pub(crate) use self::copy::{copy_over, copy_to_new, restore_snapshot};
-pub(crate) use self::erase::erase;
 pub use self::erase::{Erase, ErasedNamespace, ErasureReport, Holder, HolderKind, Reach, ReachOf};
+pub(crate) use self::erase::{check_erasure, erase};
 pub use self::handle::History;
 pub(crate) use self::merge::merge;
 pub use self::merge::{Merge, MergeReport, OnConflict};

@@ -245,14 +245,14 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
     Ok(safe_floor)
 }
 
-/// Empties the slots below a truncated block that a remote store must keep for the grace period, and returns their number.
+/// Empties the slots below a truncated block that a remote store must keep for the grace period.
 ///
 /// Each stays occupied, so that no stalled writer takes it. Readers know it for a truncated one.
 pub(crate) async fn erase_slots_below(
     shared: &NodeState,
     id: NamespaceId,
     floor: u64,
-) -> Result<u64> {
+) -> Result<()> {
     let erased_slot = Bytes::from(codec::erased_slot());
     let listing = shared
         .bucket
@@ -263,15 +263,13 @@ pub(crate) async fn erase_slots_below(
             && path::parse_slot(id, &object.key).is_ok_and(|slot| slot.block < floor)
     };
     let due_slots: Vec<ListEntry> = listing.into_iter().filter(is_due).collect();
-    let n_slots = due_slots.len() as u64;
     let erase = |slot: ListEntry| {
         let bytes = erased_slot.clone();
         async move { shared.bucket.put(&slot.key, bytes).await }
     };
     let writes = stream::iter(due_slots).map(erase);
     let writes = writes.buffer_unordered(ERASE_CONCURRENCY);
-    writes.try_collect::<()>().await?;
-    Ok(n_slots)
+    Ok(writes.try_collect().await?)
 }
 
 /// The grace period of truncated slots on an HTTP store.

@@ -1,11 +1,13 @@
 //! The route of erasure: its input, its receipt, its permission and its audit entries. `tests/sim/erasure` searches the objects.
 
+use elacsym::store::Bucket;
 use serde_json::{Value, json};
 
 use super::{KEYS, OPERATOR, Server, all_rows, request_as, slow_rig, upsert};
 use crate::rig::{Rig, assert_includes, ids};
 
 const ERASE: &str = "/v1/namespaces/t/erase";
+const MERGE: &str = "/v1/namespaces/t/merge";
 
 impl Server {
     async fn post(&self, path: &str, body: Value) -> Value {
@@ -80,16 +82,149 @@ async fn dry_run_names_the_holders_that_the_options_then_remove() {
 }
 
 #[tokio::test]
-async fn branch_that_was_erased_with_its_source_can_be_merged() {
+async fn branch_is_merged_unasked_only_if_no_erasure_has_left_it_out() {
+    // `b` branches, `s` erases in the source alone, `e` everywhere, and `o` in the branch alone.
+    for (steps, is_allowed) in [
+        ("be", true),
+        ("bee", true),
+        ("bo", true),
+        ("sb", true),
+        ("sbe", true),
+        ("ssboe", true),
+        ("bs", false),
+        ("bse", false),
+        ("bes", false),
+        ("bese", false),
+        ("bso", false),
+        ("sbs", false),
+    ] {
+        let mut server = Server::new().await;
+        server.write(upsert(1..=6)).await.ok();
+        for (id, step) in (1..).zip(steps.chars()) {
+            let (path, body) = match step {
+                'b' => (
+                    "/v2/namespaces/draft",
+                    json!({"branch_from_namespace": "t"}),
+                ),
+                'o' => ("/v1/namespaces/draft/erase", json!({"ids": [id]})),
+                _ => (ERASE, json!({"ids": [id], "erase_branches": step == 'e'})),
+            };
+            server.admin("POST", path, body).await;
+        }
+        let other = server.another().await;
+        other
+            .admin("POST", "/v2/namespaces/draft", upsert([7]))
+            .await;
+        let answer = other
+            .call(OPERATOR, "POST", MERGE, json!({"from": "draft"}))
+            .await;
+        assert_eq!(
+            answer.text.contains("erased_documents"),
+            !is_allowed,
+            "{steps}: {}",
+            answer.text
+        );
+        assert_eq!(server.ids_of("t").await.contains(&7), is_allowed, "{steps}");
+    }
+}
+
+#[tokio::test]
+async fn branch_that_keeps_an_erased_document_in_another_way_is_not_merged_unasked() {
     let server = Server::new().await.with_holders().await;
+    let patch = json!({"patch_rows": [{"id": 1, "n": 9}]});
+    server.admin("POST", "/v2/namespaces/draft", patch).await;
     server
-        .post("erase", json!({"ids": [1], "erase_branches": true}))
+        .post(
+            "erase",
+            json!({"filters": ["n", "Eq", 1], "erase_branches": true}),
+        )
         .await;
     server
-        .admin("POST", "/v2/namespaces/draft", upsert([4]))
+        .post(
+            "snapshots/s/restore",
+            json!({"target": "old", "include_erased": true}),
+        )
         .await;
-    server.post("merge", json!({"from": "draft"})).await;
-    assert_eq!(server.ids_of("t").await, [2, 3, 4]);
+    for branch in ["draft", "old"] {
+        let merge = json!({"from": branch, "on_conflict": "theirs"});
+        server
+            .call(OPERATOR, "POST", MERGE, merge)
+            .await
+            .refused(409, "include_erased");
+    }
+    assert_eq!(server.ids_of("t").await, [2, 3]);
+}
+
+#[tokio::test]
+async fn receipt_names_the_branches_of_an_earlier_namespace_of_the_name_and_their_backups() {
+    let mut server = Server::new().await;
+    server.write(upsert([1])).await.ok();
+    for name in ["live", "gone"] {
+        let path = format!("/v2/namespaces/{name}");
+        server
+            .admin("POST", &path, json!({"branch_from_namespace": "t"}))
+            .await;
+        server.admin("POST", &path, upsert([1])).await;
+        for (operation, body) in [("compact", json!({})), ("backups", json!({"name": "b"}))] {
+            server
+                .admin("POST", &format!("/v1/namespaces/{name}/{operation}"), body)
+                .await;
+        }
+    }
+    // The branch then borrows nothing that would keep its source.
+    server
+        .admin(
+            "DELETE",
+            "/v1/namespaces/live/snapshots/merge-base",
+            Value::Null,
+        )
+        .await;
+    server
+        .admin("POST", "/v1/namespaces/live/erase", json!({"ids": [9]}))
+        .await;
+    for name in ["gone", "t"] {
+        server
+            .admin(
+                "DELETE",
+                &format!("/v2/namespaces/{name}?purge=true"),
+                Value::Null,
+            )
+            .await;
+    }
+    for _ in 0..3 {
+        server.rig.engine.admin().reap(false).await.expect("a pass");
+    }
+    assert_eq!(server.rig.keys("dropped/").await, Vec::<String>::new());
+    server.write(upsert([1])).await.ok();
+    let receipt = server
+        .another()
+        .await
+        .post("erase", json!({"ids": [1]}))
+        .await;
+    let holders = [("branch", "live"), ("backup", "live"), ("backup", "gone")];
+    let holders = holders.map(|(kind, name)| json!({"kind": kind, "namespace": name, "rows": 1}));
+    assert_includes(&receipt["remaining"], json!(holders));
+}
+
+#[tokio::test]
+async fn repeated_erasure_drops_the_backup_whose_removal_was_interrupted() {
+    let server = Server::new().await.with_holders().await;
+    let keys = server.rig.keys("backups/").await;
+    let manifest = keys.iter().find(|key| key.contains("/manifests/"));
+    server
+        .rig
+        .store
+        .delete(manifest.expect("a manifest"))
+        .await
+        .expect("a deletion");
+    let receipt = server
+        .post("erase", json!({"ids": [1], "drop_backups": true}))
+        .await;
+    assert_includes(
+        &receipt["dropped"],
+        json!([{"kind": "backup", "name": "b"}]),
+    );
+    assert_eq!(server.rig.keys("backups/").await, Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -260,6 +395,16 @@ async fn wrong_erasure_is_refused_and_changes_nothing() {
             .await
             .refused(status, part);
     }
+    assert_eq!(server.rig.keys("").await, keys);
+    let read_only = json!({"read_only": true});
+    server
+        .admin("PATCH", "/v1/namespaces/t/metadata", read_only)
+        .await;
+    let keys = server.rig.keys("").await;
+    let answer = server
+        .call(OPERATOR, "POST", ERASE, json!({"ids": [1]}))
+        .await;
+    assert!(answer.text.contains("read-only"), "{}", answer.text);
     assert_eq!(server.rig.keys("").await, keys);
     let older = Server::with_rig(Rig::with(|options| options.format_level = 14), |_| {}).await;
     older.write(upsert([1])).await.ok();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Repository;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::format::backup::{BACKUPS, Backup};
 use crate::format::path;
 use crate::maintain::erasure::erased_documents_error;
@@ -72,6 +72,18 @@ impl Repository {
                 .await?;
         }
         self.delete(name).await
+    }
+
+    /// Whether only the record of a backup is left, as after an `erase` that was interrupted. Errors: `Unavailable`.
+    pub(crate) async fn has_lost_manifest(&self, name: &str) -> Result<bool> {
+        match self.read_record(name).await {
+            Ok(Some(backup)) => {
+                let key = self.keys.manifest(backup.manifest);
+                Ok(!self.object_exists(&key).await?)
+            }
+            Err(error) if error.kind() != ErrorKind::Corrupted => Err(error),
+            _ => Ok(false),
+        }
     }
 
     /// Lists the names that have backups in the repository's bucket. Errors: `Unavailable`.

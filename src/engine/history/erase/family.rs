@@ -1,7 +1,7 @@
 //! Finds the namespaces that may have documents of another through branching, or through an earlier use of its name.
 //!
 //! A source keeps no list of its branches, and one that has merged its segments no longer pins any. So this reads the birth record
-//! of every namespace, unless the log shows that it was never branched.
+//! of every namespace.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use crate::catalog::name::{self, NameBinding};
 use crate::catalog::{Catalog, read_genesis};
 use crate::error::{Code, Error, Result};
+use crate::format::record::Genesis;
 use crate::history::backup::Repository;
-use crate::lsm::checkpoint;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::Namespace;
 use crate::types::{NamespaceId, NamespaceName};
@@ -39,8 +39,46 @@ impl Relative {
 struct Descent {
     id: NamespaceId,
     name: NamespaceName,
-    root: NamespaceId,
-    depth: usize,
+    /// The sources with their names at birth, nearest first.
+    ancestors: Vec<(NamespaceId, String)>,
+}
+
+impl Descent {
+    fn root(&self) -> NamespaceId {
+        self.ancestors.last().map_or(self.id, |(id, _)| *id)
+    }
+}
+
+/// The test of whether an incarnation belongs to the family.
+struct Kinship<'a> {
+    name: &'a NamespaceName,
+    /// The incarnations of that name that its tenant has had; `None` for all.
+    incarnations: Option<BTreeSet<NamespaceId>>,
+    roots: BTreeSet<NamespaceId>,
+}
+
+impl<'a> Kinship<'a> {
+    /// Begins without roots.
+    async fn of(catalog: &Catalog, name: &'a NamespaceName) -> Result<Self> {
+        let incarnations = catalog.tenant_incarnations(name).await?;
+        Ok(Self {
+            name,
+            incarnations: incarnations.map(BTreeSet::from_iter),
+            roots: BTreeSet::new(),
+        })
+    }
+
+    fn is_namesake(&self, id: NamespaceId, name: &str) -> bool {
+        name == self.name.as_str()
+            && (self.incarnations.as_ref()).is_none_or(|ids| ids.contains(&id))
+    }
+
+    /// A namesake that is removed for good shows only as an ancestor.
+    fn includes(&self, descent: &Descent) -> bool {
+        let mut ancestors = descent.ancestors.iter();
+        self.roots.contains(&descent.root())
+            || ancestors.any(|(id, name)| self.is_namesake(*id, name))
+    }
 }
 
 /// Returns the family of a namespace, itself included, branches before their sources. With `stops_forks`, it removes the branches that
@@ -51,26 +89,23 @@ pub(super) async fn find(
     stops_forks: bool,
 ) -> Result<Vec<Relative>> {
     let own = descent(catalog, namespace.id()).await?;
-    let mut roots = BTreeSet::from([own.as_ref().map_or(namespace.id(), |own| own.root)]);
     let dropped = stream::iter(catalog.dropped_ids().await?).map(|id| descent(catalog, id));
     let dropped: Vec<Option<Descent>> = dropped.buffered(CONCURRENCY).try_collect().await?;
     let mut others: Vec<Descent> = dropped.into_iter().flatten().collect();
-    let incarnations = catalog.tenant_incarnations(&namespace.name).await?;
-    let namesakes = others.iter().filter(|other| {
-        other.name == namespace.name
-            && (incarnations.as_ref()).is_none_or(|ids| ids.contains(&other.id))
-    });
-    roots.extend(namesakes.map(|namesake| namesake.root));
-    if roots.len() > 1 || namespace.view().state.level >= checkpoint::LEVEL.into() {
-        others.extend(live_members(catalog, &roots).await?);
-    }
+    let mut kinship = Kinship::of(catalog, &namespace.name).await?;
+    let namesakes = others
+        .iter()
+        .filter(|other| kinship.is_namesake(other.id, other.name.as_str()));
+    let own_root = own.as_ref().map_or(namespace.id(), Descent::root);
+    kinship.roots = namesakes.map(Descent::root).chain([own_root]).collect();
+    others.extend(live_members(catalog, &kinship).await?);
     let mut family = vec![Relative {
         namespace: Arc::clone(namespace),
-        depth: own.map_or(0, |own| own.depth),
+        depth: own.map_or(0, |own| own.ancestors.len()),
     }];
     let mut seen_ids = BTreeSet::from([namespace.id()]);
     for other in others {
-        if roots.contains(&other.root) && seen_ids.insert(other.id) {
+        if kinship.includes(&other) && seen_ids.insert(other.id) {
             let mut opened = open(catalog, &other).await?;
             if opened.is_none() && stops_forks {
                 catalog.erase_unnamed(&other.name, other.id).await?;
@@ -78,7 +113,7 @@ pub(super) async fn find(
             }
             family.extend(opened.map(|namespace| Relative {
                 namespace,
-                depth: other.depth,
+                depth: other.ancestors.len(),
             }));
         }
     }
@@ -86,26 +121,19 @@ pub(super) async fn find(
     Ok(family)
 }
 
-/// Finds the names of relatives that are gone but for their backups. Errors: `Unavailable`, `Corrupted`.
+/// Finds the names of relatives of `own_name` that are gone but for their backups. Errors: `Unavailable`, `Corrupted`.
 pub(super) async fn former_names(
     catalog: &Catalog,
+    own_name: &NamespaceName,
     family: &[Relative],
     repository: &Repository,
 ) -> Result<Vec<NamespaceName>> {
-    let mut roots = BTreeSet::new();
+    let mut kinship = Kinship::of(catalog, own_name).await?;
     for Relative { namespace, .. } in family {
-        if namespace.view().state.level >= checkpoint::LEVEL.into() {
-            roots.extend(
-                descent(catalog, namespace.id())
-                    .await?
-                    .map(|descent| descent.root),
-            );
-        }
+        let descent = descent(catalog, namespace.id()).await?;
+        kinship.roots.extend(descent.as_ref().map(Descent::root));
     }
-    if roots.is_empty() {
-        return Ok(Vec::new());
-    }
-    let roots = &roots;
+    let kinship = &kinship;
     let if_related = |name: NamespaceName| async move {
         if family
             .iter()
@@ -115,7 +143,7 @@ pub(super) async fn former_names(
         }
         let backups = repository.sibling(&name).list().await?.backups;
         for id in BTreeSet::from_iter(backups.into_iter().map(|(_, backup)| backup.namespace)) {
-            if (descent(catalog, id).await?).is_some_and(|descent| roots.contains(&descent.root)) {
+            if (descent(catalog, id).await?).is_some_and(|descent| kinship.includes(&descent)) {
                 return Ok(Some(name));
             }
         }
@@ -141,7 +169,7 @@ async fn open(catalog: &Catalog, descent: &Descent) -> Result<Option<Arc<Namespa
     Ok((namespace.view().state.life != Lifecycle::Live).then_some(namespace))
 }
 
-async fn live_members(catalog: &Catalog, roots: &BTreeSet<NamespaceId>) -> Result<Vec<Descent>> {
+async fn live_members(catalog: &Catalog, kinship: &Kinship<'_>) -> Result<Vec<Descent>> {
     let descent_of = |name: NamespaceName| async move {
         match name::resolve(&*catalog.shared.bucket, &name).await? {
             NameBinding::Live { id, .. } => descent(catalog, id).await,
@@ -157,7 +185,7 @@ async fn live_members(catalog: &Catalog, roots: &BTreeSet<NamespaceId>) -> Resul
             .map(descent_of)
             .buffered(CONCURRENCY);
         while let Some(descent) = descents.try_next().await? {
-            members.extend(descent.filter(|descent| roots.contains(&descent.root)));
+            members.extend(descent.filter(|descent| kinship.includes(descent)));
         }
         start_after = page.next_after;
         if start_after.is_none() {
@@ -175,16 +203,17 @@ async fn descent(catalog: &Catalog, id: NamespaceId) -> Result<Option<Descent>> 
     let Some(genesis) = genesis else {
         return Ok(None);
     };
-    let (mut ancestors, mut parent) = (vec![id], genesis.parent());
-    while let Some(ancestor) = parent.filter(|ancestor| !ancestors.contains(ancestor)) {
-        ancestors.push(ancestor);
+    let (mut ancestors, mut parent) = (Vec::new(), genesis.parent());
+    while let Some(ancestor) = parent.filter(|next| ancestors.iter().all(|(id, _)| id != next)) {
         let genesis = read_genesis(&catalog.shared, ancestor).await?;
-        parent = genesis.and_then(|genesis| genesis.parent());
+        parent = genesis.as_ref().and_then(Genesis::parent);
+        let name = genesis.as_ref().map_or("", Genesis::name);
+        ancestors.push((ancestor, name.to_owned()));
     }
+    let name = NamespaceName::parse(genesis.name())?;
     Ok(Some(Descent {
         id,
-        name: NamespaceName::parse(genesis.name())?,
-        root: ancestors.last().copied().unwrap_or(id),
-        depth: ancestors.len() - 1,
+        name,
+        ancestors,
     }))
 }

@@ -5,7 +5,7 @@
 mod family;
 mod holders;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,15 +14,16 @@ use self::holders::Subject;
 use super::backup::Repository;
 use super::{COMMIT_ATTEMPTS_MAX, check_running};
 use crate::catalog::Catalog;
-use crate::error::{Code, Error, Result};
-use crate::lsm::erasure::{self, ErasureStep};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::erasure;
+use crate::lsm::shared_erasures::MarkLink;
 use crate::lsm::state::Lifecycle;
-use crate::maintain::erasure::{ErasureProgress, ErasureWork, commit_step, cut_history, run_round};
+use crate::maintain::erasure::{ErasureProgress, ErasureWork, commit_mark, cut_history, run_round};
 use crate::namespace::{Namespace, View};
 use crate::rows::raw;
 use crate::types::filter::Filter;
 use crate::types::system::Cutoffs;
-use crate::types::{DocId, NamespaceName, Timestamp, WalSeq};
+use crate::types::{DocId, NamespaceId, NamespaceName, Timestamp, WalSeq};
 use crate::write::{self, Replacement};
 use crate::{filter, maintain, read};
 
@@ -150,6 +151,41 @@ pub struct Holder {
     pub rows: Option<u64>,
 }
 
+/// Checks what could refuse a request in the namespace that it names. Errors: `InvalidRequest`, `NotFound`, `Unavailable`.
+pub(crate) async fn check_erasure(namespace: &Arc<Namespace>, request: &Erase) -> Result<()> {
+    check_settings(namespace, request).await?;
+    check_target(namespace, &request.filter).await.map(drop)
+}
+
+async fn check_settings(namespace: &Namespace, request: &Erase) -> Result<()> {
+    let (shared, url) = (&namespace.shared, request.backup_url.as_deref());
+    shared.options.check_level("erasure", erasure::LEVEL)?;
+    holders::repository(shared, &namespace.name, url).await?;
+    Ok(())
+}
+
+/// Checks that documents can be erased in a namespace, and returns their ids.
+async fn check_target(namespace: &Arc<Namespace>, filter: &Filter) -> Result<Vec<DocId>> {
+    let view = namespace.live_view().await?;
+    maintain::check_writable(namespace, &view.state)?;
+    find_documents(namespace, &view, filter).await
+}
+
+async fn find_documents(
+    namespace: &Arc<Namespace>,
+    view: &View,
+    filter: &Filter,
+) -> Result<Vec<DocId>> {
+    let bound = filter::bind(filter, &view.schema)?;
+    let (cutoffs, report) = (Cutoffs::default(), maintain::on_read);
+    match read::matching_ids(namespace, view, &bound, cutoffs, DOCUMENTS_MAX, report).await? {
+        (ids, false) => Ok(ids),
+        (_, true) => Err(Error::invalid(format!(
+            "an erasure takes at most {DOCUMENTS_MAX} documents, found more: send several with narrower filters, such as ranges of `id`"
+        ))),
+    }
+}
+
 /// Erases the documents of a request. Errors: `InvalidRequest`; as `write` and `compact`. Cancel safe when run on its own task.
 pub(crate) async fn erase(
     catalog: &Arc<Catalog>,
@@ -157,11 +193,8 @@ pub(crate) async fn erase(
     request: &Erase,
     progress: &ErasureProgress,
 ) -> Result<ErasureReport> {
-    let shared = &catalog.shared;
-    shared.options.check_level("erasure", erasure::LEVEL)?;
     progress.begin("finding the documents", 1);
-    // A bucket that is not allowed must refuse the request before it changes anything.
-    holders::repository(shared, &namespace.name, request.backup_url.as_deref()).await?;
+    check_settings(namespace, request).await?;
     let mut targets = vec![Arc::clone(namespace)];
     if request.erases_branches {
         let family = family::find(catalog, namespace, false).await?.into_iter();
@@ -176,18 +209,19 @@ pub(crate) async fn erase(
         catalog,
         request,
         progress,
-        began_at: shared.clock.now(),
+        began_at: catalog.shared.clock.now(),
         ids: BTreeSet::new(),
+        marks: BTreeMap::new(),
         report: ErasureReport {
             dry_run: request.dry_run,
             ..ErasureReport::default()
         },
     };
     for target in &targets {
-        let view = target.live_view().await?;
         let within = |error: Error| error.within(&format!("namespace `{}`", target.name));
-        maintain::check_writable(target, &view.state).map_err(within)?;
-        let ids = run.find_documents(target, &view).await.map_err(within)?;
+        let ids = check_target(target, &request.filter)
+            .await
+            .map_err(within)?;
         run.report.namespaces.push(ErasedNamespace {
             name: target.name.clone(),
             rows: ids.len() as u64,
@@ -198,6 +232,10 @@ pub(crate) async fn erase(
     if !request.dry_run {
         for (position, target) in targets.iter().enumerate() {
             run.report.namespaces[position].rows = run.delete_documents(target).await?;
+        }
+        // Before the long work, since a repetition after a failure could not make up for it.
+        run.note_in_branches(&targets).await?;
+        for (position, target) in targets.iter().enumerate() {
             run_round(
                 target,
                 progress,
@@ -223,28 +261,18 @@ struct ErasureRun<'a> {
     began_at: Timestamp,
     /// The ids of the documents, in all namespaces.
     ids: BTreeSet<DocId>,
+    /// The marks that it has left in each namespace.
+    marks: BTreeMap<NamespaceId, Vec<MarkLink>>,
     report: ErasureReport,
 }
 
 impl ErasureRun<'_> {
-    async fn find_documents(&self, namespace: &Arc<Namespace>, view: &View) -> Result<Vec<DocId>> {
-        let bound = filter::bind(&self.request.filter, &view.schema)?;
-        let (cutoffs, report) = (Cutoffs::default(), maintain::on_read);
-        match read::matching_ids(namespace, view, &bound, cutoffs, DOCUMENTS_MAX, report).await? {
-            (ids, false) => Ok(ids),
-            (_, true) => Err(Error::invalid(format!(
-                "an erasure takes at most {DOCUMENTS_MAX} documents, found more: remove them with `delete_by_filter` first, and then \
-                 send this request again"
-            ))),
-        }
-    }
-
     /// Deletes the documents and marks the erasure, again if an undo or a restore has brought some back in between. Returns their number.
     async fn delete_documents(&mut self, namespace: &Arc<Namespace>) -> Result<u64> {
         let (mut n_deleted, mut marked_seq) = (0, None);
         for _ in 0..COMMIT_ATTEMPTS_MAX {
             let view = namespace.live_view().await?;
-            let ids = self.find_documents(namespace, &view).await?;
+            let ids = find_documents(namespace, &view, &self.request.filter).await?;
             if let Some(seq) = marked_seq.filter(|_| ids.is_empty()) {
                 self.mark_backups(namespace, seq).await?;
                 return Ok(n_deleted);
@@ -270,10 +298,40 @@ impl ErasureRun<'_> {
                 self.ids.extend(ids.iter().cloned());
                 self.progress.advance();
             }
-            let mark = ErasureStep::Mark { at: self.began_at };
-            marked_seq = Some(commit_step(namespace, mark).await?);
+            let mark = commit_mark(namespace, self.began_at).await?;
+            self.marks.entry(namespace.id()).or_default().push(mark);
+            marked_seq = Some(mark.seq);
         }
         Err(maintain::contended_error(namespace))
+    }
+
+    /// Tells later merges which branches were erased with their sources.
+    async fn note_in_branches(&self, targets: &[Arc<Namespace>]) -> Result<()> {
+        for target in targets {
+            let source = (target.view().state.parent.as_ref()).map(|parent| parent.namespace);
+            let Some(marks) = source.and_then(|source| self.marks.get(&source)) else {
+                continue;
+            };
+            // The branch may have changed one of the documents so that the filter misses it.
+            let view = target.live_view().await?;
+            match find_documents(target, &view, &self.ids_filter()).await {
+                Ok(ids) if ids.is_empty() => {
+                    maintain::commit_notes(target, |state| state.note_shared_erasures(marks))
+                        .await?;
+                }
+                Err(error) if error.kind() != ErrorKind::InvalidRequest => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn ids_filter(&self) -> Filter {
+        Filter::In {
+            attribute: "id".to_owned(),
+            values: self.ids.iter().map(raw::of_id).collect(),
+            negated: false,
+        }
     }
 
     /// Tells later restores about an erasure: those on this bucket, and those elsewhere that read the same backups.
@@ -295,11 +353,7 @@ impl ErasureRun<'_> {
         let request = self.request;
         let subject = Subject {
             request: request.filter.clone(),
-            ids: Filter::In {
-                attribute: "id".to_owned(),
-                values: self.ids.iter().map(raw::of_id).collect(),
-                negated: false,
-            },
+            ids: self.ids_filter(),
         };
         self.progress
             .begin("searching snapshots and backups", family.len());
@@ -346,7 +400,7 @@ impl ErasureRun<'_> {
         else {
             return Ok(());
         };
-        for name in family::former_names(self.catalog, family, &repository).await? {
+        for name in family::former_names(self.catalog, own_name, family, &repository).await? {
             match (self.request.reach.0)(&name) {
                 Reach::Hidden => self.report.n_hidden += 1,
                 reach => {
@@ -407,12 +461,10 @@ impl ErasureRun<'_> {
         };
         let may_drop = is_erased && self.request.drops_backups;
         for holder in holders::backups(self.catalog, &repository, name, subject).await? {
-            let is_dropped = may_drop && holder.rows.is_some();
-            if let Some(label) = holder
-                .name
-                .as_ref()
-                .filter(|_| is_dropped && !self.request.dry_run)
-            {
+            let label = holder.name.as_deref().unwrap_or_default();
+            let is_dropped =
+                may_drop && (holder.rows.is_some() || repository.has_lost_manifest(label).await?);
+            if is_dropped && !self.request.dry_run {
                 ignore(Code::BackupNotFound, repository.erase(label).await)?;
             }
             self.add_holder(holder, is_dropped);

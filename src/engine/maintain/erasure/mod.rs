@@ -8,15 +8,16 @@ mod rewrite;
 
 use std::sync::Arc;
 
-use super::commit::commit_in_lifecycle;
+use super::commit::{commit_in_lifecycle, commit_with};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::erasure::ErasureStep;
 use crate::lsm::erasure_rules::{Deadline, DueErasure};
+use crate::lsm::shared_erasures::MarkLink;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
-use crate::namespace::Namespace;
-use crate::types::WalSeq;
+use crate::namespace::{Namespace, not_found};
 use crate::types::lock::Mutex;
+use crate::types::{Timestamp, WalSeq};
 
 pub(crate) use self::cut::cut_history;
 pub(crate) use self::rewrite::run_round;
@@ -87,8 +88,20 @@ pub(crate) async fn meet_deadline(namespace: &Arc<Namespace>, deadline: Deadline
 }
 
 /// Commits a step in a live namespace. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`.
-pub(crate) async fn commit_step(namespace: &Arc<Namespace>, step: ErasureStep) -> Result<WalSeq> {
+async fn commit_step(namespace: &Arc<Namespace>, step: ErasureStep) -> Result<WalSeq> {
     commit_in_lifecycle(namespace, Lifecycle::Live, |_| Entry::Erase { step }).await
+}
+
+/// Marks an erasure of chosen documents in a live namespace. Errors: as `commit_step`.
+pub(crate) async fn commit_mark(namespace: &Arc<Namespace>, at: Timestamp) -> Result<MarkLink> {
+    let (previous, step) = (Mutex::new(None), ErasureStep::Mark { at });
+    let seq = commit_with(namespace, |state, _| {
+        *previous.lock() = state.erasure_mark().map(|mark| mark.seq);
+        Ok((state.life == Lifecycle::Live).then_some(Entry::Erase { step }))
+    });
+    let seq = seq.await?.ok_or_else(|| not_found(&namespace.name))?;
+    let previous = previous.into_inner();
+    Ok(MarkLink { previous, seq })
 }
 
 /// Checks that no documents were erased since the position of a snapshot or a backup. Errors: `Conflict`.

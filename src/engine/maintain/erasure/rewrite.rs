@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::format::path;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::erasure::ErasureStep;
-use crate::lsm::{Segment, State, VectorIndex};
+use crate::lsm::{Segment, SegmentId, State, VectorIndex};
 use crate::maintain::claims::{abort_claim, expired_compaction_claims};
 use crate::maintain::commit::commit_with;
 use crate::maintain::compact::merge_once;
@@ -26,6 +26,8 @@ const CLAIM_POLL_MS: u64 = 200;
 const CLAIM_WAIT_MS_MAX: u64 = 2 * CLAIM_TIMEOUT_MS_MAX;
 /// Attempts when restores or builds of other servers undo the work.
 const ATTEMPTS_MAX: u32 = 8;
+/// Attempts at one segment, which builds of other servers may claim first.
+const SEGMENT_ATTEMPTS_MAX: u32 = 64;
 
 /// Runs a round, after which no live file holds a value that was deleted or replaced before this call.
 ///
@@ -70,7 +72,11 @@ async fn rewrite_files(
     rewritten: &mut ErasureWork,
 ) -> Result<()> {
     let has_deletions = (flushed.erasure).is_none_or(|erasure| erasure.has_new_deletions());
-    if !has_deletions && stale_segments(namespace, flushed).await?.is_empty() {
+    let is_orphan = |index: &Arc<VectorIndex>| flushed.schema.by_id(index.attribute).is_none();
+    if !has_deletions
+        && !flushed.vector_indexes().into_iter().any(is_orphan)
+        && stale_segments(namespace, flushed).await?.is_empty()
+    {
         return Ok(());
     }
     // A build on this node would hold segments that are to be rewritten.
@@ -80,15 +86,24 @@ async fn rewrite_files(
     let segments = stale_segments(namespace, &state).await?;
     progress.begin("rewriting segments", segments.len());
     for segment in segments {
-        while namespace.view().state.segment(segment.id).is_some() {
-            if !merge_once(namespace, CompactionScope::Segment(segment.id)).await? {
-                await_claims(namespace, namespace.view().seq).await?;
-            }
-        }
+        rewrite_segment(namespace, segment.id).await?;
         rewritten.segments.push(segment.parquet.path.clone());
         progress.advance();
     }
     replace_vector_indexes(namespace, has_deletions, progress, rewritten).await
+}
+
+/// Merges a segment away, unless another worker does.
+async fn rewrite_segment(namespace: &Arc<Namespace>, id: SegmentId) -> Result<()> {
+    for _ in 0..SEGMENT_ATTEMPTS_MAX {
+        if namespace.view().state.segment(id).is_none() {
+            return Ok(());
+        }
+        if !merge_once(namespace, CompactionScope::Segment(id)).await? {
+            await_claims(namespace, namespace.view().seq).await?;
+        }
+    }
+    Err(contended_error(namespace))
 }
 
 /// The segments that hold deleted rows, dropped attributes, or perhaps the centroids of other segments.
