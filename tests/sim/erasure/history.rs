@@ -32,6 +32,8 @@ pub(super) struct Cluster {
     pub(super) store: Arc<Store>,
     options: NodeOptions,
     deadline: Option<Deadline>,
+    /// So few make a tree of most vector indexes.
+    partition_rows: u64,
     pub(super) nodes: Vec<Arc<Node>>,
     pub(super) disks: [Arc<OpenDisk>; 2],
     /// The live namespaces.
@@ -64,13 +66,15 @@ impl Cluster {
             options.flush.history_ms =
                 deadline.map_or(u64::from(u32::MAX), |deadline| deadline.total_ms / 6);
         });
+        let store = Arc::new(Store::new(kind, StoreDefect::None));
         let mut cluster = Self {
+            disks: [(); 2].map(|()| Arc::new(OpenDisk::new(&store))),
+            partition_rows: world.choose(|random| random.pick(&[2, 1_000_000])),
             world: Arc::clone(world),
-            store: Arc::new(Store::new(kind, StoreDefect::None)),
+            store,
             options,
             deadline,
             nodes: Vec::new(),
-            disks: Default::default(),
             names: vec![name("main")],
             versions: Vec::new(),
             n_labels: 0,
@@ -88,6 +92,7 @@ impl Cluster {
         let adjust = |options: &mut EngineOptions| {
             options.erasure_deadline = self.deadline;
             (options.vector_index.min_rows, options.vector_index.quiet_ms) = (2, 50);
+            options.vector_index.partition_rows = self.partition_rows;
         };
         Node::start_with(
             &self.world,

@@ -1,15 +1,18 @@
 //! Erasure, on request and by its deadline, beside kills: no marked value may stay in an object or on a cache disk.
 //!
-//! `history.rs` makes the histories, and `scan.rs` searches.
+//! `history.rs` makes the histories, and `scan.rs` searches, and `vectors.rs` reads the vector indexes for it.
 
+mod centroids;
 mod history;
 mod scan;
+mod vectors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use elacsym_engine::engine::{Erase, ErasureReport, Holder, HolderKind};
 use elacsym_engine::error::Code;
+use elacsym_engine::format::path;
 use elacsym_engine::lsm::erasure_rules::Deadline;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::types::NamespaceName;
@@ -19,12 +22,15 @@ use harness::seeds::{Outcome, in_virtual_time};
 use harness::world::World;
 
 use self::history::{Cluster, DOCUMENTS, MINUTE_MS, UNDELETE_MS, id, name};
-use self::scan::{Mark, find_in_store};
+use self::scan::{Mark, Scan};
 use crate::branches::{Verdict, must};
 
 /// Events that must occur in a default run.
-pub(crate) const REQUEST_EVENTS: [&str; 10] = [
+pub(crate) const REQUEST_EVENTS: [&str; 13] = [
     "marks found before",
+    "marks in an index file before",
+    "marks in a vector index before",
+    "marks beside a tree before",
     "marks on a disk before",
     "erasure killed",
     "nothing remained",
@@ -35,8 +41,10 @@ pub(crate) const REQUEST_EVENTS: [&str; 10] = [
     "restore refused",
     "vector index replaced",
 ];
-pub(crate) const DEADLINE_EVENTS: [&str; 3] = [
+pub(crate) const DEADLINE_EVENTS: [&str; 5] = [
     "marks found before",
+    "marks in an index file before",
+    "marks in a vector index before",
     "marks on a disk before",
     "erasure killed",
 ];
@@ -60,12 +68,15 @@ impl Cluster {
 
     /// Counts that the search can find marks.
     fn count_marks(&self, marks: &[Mark]) {
-        let n_holders = find_in_store(&self.store, marks)
-            .into_values()
-            .flatten()
-            .count();
-        self.world
-            .count_many("marks found before", n_holders as u64);
+        let scan = Scan::of(&self.store);
+        for key in scan.find(marks).into_keys() {
+            self.world.count(match key.rsplit('.').next() {
+                Some("idx") => "marks in an index file before",
+                Some("vix") if scan.has_tree() => "marks beside a tree before",
+                Some("vix") => "marks in a vector index before",
+                _ => "marks found before",
+            });
+        }
         let n_disks = self
             .disks
             .iter()
@@ -75,11 +86,27 @@ impl Cluster {
             .count_many("marks on a disk before", n_disks as u64);
     }
 
-    fn check_store(&self, marks: &[Mark]) -> Verdict {
-        let holders = find_in_store(&self.store, marks);
-        match holders.is_empty() {
+    async fn check_store(&self, marks: &[Mark]) -> Verdict {
+        let scan = Scan::of(&self.store);
+        let (holders, mut unexplained) = (
+            scan.find(marks),
+            scan.unexplained(self.versions.len() as u64),
+        );
+        // The working files of a build come from segments that its claim keeps in the store, where they were searched.
+        for name in &self.names {
+            let claims = must("stats", self.nodes[1].engine.stats(name).await)?.claims;
+            let is_claimed = |key: &str| {
+                claims
+                    .iter()
+                    .any(|(claim, _)| path::claim_of(path::namespace_of(key), key) == Some(*claim))
+            };
+            unexplained.retain(|key| !is_claimed(key));
+        }
+        match holders.is_empty() && unexplained.is_empty() {
             true => Ok(()),
-            false => Err(format!("these objects still have marks: {holders:?}")),
+            false => Err(format!(
+                "these objects still have marks: {holders:?}; these may: {unexplained:?}"
+            )),
         }
     }
 
@@ -290,7 +317,7 @@ impl Cluster {
             self.check_restores(target, &report.remaining).await?;
             self.remove(&report.remaining).await?;
         }
-        self.check_store(&marks)?;
+        self.check_store(&marks).await?;
         // A snapshot from before the documents may keep an index.
         let mut has_snapshots = false;
         for name in &self.names {
@@ -336,8 +363,8 @@ impl Cluster {
             self.world.trap.lock().take();
             self.restart(0).await;
             sleep_ms(ends_at_ms - self.world.now_ms()).await;
-            self.check_store(&marks)?;
             self.check_disks(&marks)?;
+            self.check_store(&marks).await?;
             if self.read_all().await? != contents {
                 return Err("the deadline has changed documents".to_owned());
             }
@@ -389,10 +416,6 @@ pub(crate) fn simulate_requests(seed: u64, keep_trace: bool) -> Outcome {
     simulate(seed, keep_trace, async |world| {
         let mut cluster = Cluster::start(world, None);
         Box::pin(cluster.check_request(1)).await?;
-        if cluster.has_reused_name && cluster.names.len() > 1 {
-            // Their common source may be gone by now, and with it all that relates them.
-            return Ok(());
-        }
         Box::pin(cluster.check_request(2)).await
     })
 }
