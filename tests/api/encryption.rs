@@ -9,7 +9,10 @@ use bytes::Bytes;
 use elacsym::store::encryption::current_key;
 use elacsym::store::object::ObjectBucket;
 use elacsym::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use elacsym::types::NamespaceName;
+use elacsym::types::document::{Document, RawValue};
 use elacsym::types::lock::Mutex;
+use elacsym::types::write::WriteBatch;
 use serde_json::{Value, json};
 
 use super::rig::{QUERY, Rig, WRITE};
@@ -139,8 +142,11 @@ async fn every_object_of_a_namespace_and_of_what_is_made_from_it_has_its_key() {
     rig.ok("POST", "schema", searchable).await;
     rig.ok("POST", "snapshots", json!({"name": "s"})).await;
     rig.ok("POST", "backups", json!({"name": "b"})).await;
-    rig.write_to("t-branch", json!({"branch_from_namespace": "t"}))
+    let branch = |encryption| json!({"branch_from_namespace": "t", "encryption": encryption});
+    let (path, plain) = ("/v2/namespaces/t-branch", json!({"mode": "default"}));
+    rig.refused("POST", path, branch(plain), 400, "`dest_encryption`")
         .await;
+    rig.write_to("t-branch", branch(under("own-1"))).await;
     rig.write_to("t-copy", json!({"copy_from_namespace": "t"}))
         .await;
     rig.restart().await;
@@ -170,6 +176,41 @@ async fn every_object_of_a_namespace_and_of_what_is_made_from_it_has_its_key() {
         rig.get("metadata").await["encryption"],
         json!({"cmek": {"key_name": "own-1"}})
     );
+}
+
+#[tokio::test]
+async fn workers_of_a_distributed_load_write_under_the_key() -> elacsym::error::Result<()> {
+    let (mut rig, store) = rig();
+    rig.write(rows(0..1, under("own-1"))).await;
+    let name = &NamespaceName::parse("t")?;
+    let job = rig.engine.loads().begin(name).await?;
+    let document = |id| Document {
+        id: RawValue::Int(id),
+        attributes: vec![(
+            "vector".into(),
+            RawValue::Numbers {
+                values: vec![id as f64, 1.0],
+                integers: false,
+            },
+        )],
+    };
+    let worker = rig.another();
+    let mut writer = worker.engine.loads().segment_writer(name, &job).await?;
+    writer
+        .write(WriteBatch::upsert((1..40).map(document).collect()))
+        .await?;
+    let (indexer, segments) = (rig.another(), writer.finish().await?);
+    let segments = indexer.engine.loads().index(name, &job, segments).await?;
+    rig.engine.loads().commit(name, &job, segments).await?;
+    assert_eq!(rig.all_ids().await, Vec::from_iter(0..40));
+    for part in ["ns/", ".vix"] {
+        assert_eq!(
+            store.keys_of(&[part]),
+            [Some("own-1".to_owned())].into(),
+            "{part}"
+        );
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -214,7 +255,7 @@ async fn copy_changes_the_key_and_a_later_namespace_of_the_name_has_its_own() {
 async fn revoked_key_closes_its_namespace_within_the_recheck_and_no_other() {
     let (mut rig, store) = rig();
     rig.write(rows(0..20, under("own-1"))).await;
-    rig.post("flush").await;
+    rig.ok("POST", "backups", json!({"name": "b"})).await;
     rig.write_to("t-other", rows(0..20, under("own-2"))).await;
     rig.write_to("t-branch", json!({"branch_from_namespace": "t"}))
         .await;

@@ -1,13 +1,16 @@
-"""Customer-managed keys with MinIO's built-in key service, through the official client."""
+"""Customer-managed keys with MinIO's built-in key service, through the official clients."""
 
 import base64
 import json
+import os
 import struct
+from pathlib import Path
+from urllib.request import Request
 
 import pytest
 import turbopuffer
 from minio import fetch, keys, start_minio
-from processes import BINARY, eventually, free_address, http
+from processes import BINARY, OPENER, eventually, free_address, http
 from proxy import Proxy
 
 ENCRYPTION = {"mode": "customer-managed", "key_name": "books-key", "encryption_context": {"team": "é"}}
@@ -21,6 +24,17 @@ def namespace(server, name):
 def write(server, name, ids, **options):
     rows = [{"id": id, "text": f"word{id}", "vector": [id + 0.25] * 64} for id in ids]
     namespace(server, name).write(upsert_rows=rows, distance_metric="euclidean_squared", **options)
+
+
+def check_objects(store, context):
+    """Asserts that every object of a namespace reports the key, and returns their names."""
+    own_keys = [key for key in keys(store) if any(part in key for part in ("/ns/", "/backups/", "~hint"))]
+    assert own_keys
+    for key in own_keys:
+        headers, _ = fetch(store, key, "HEAD")
+        assert headers["x-amz-server-side-encryption-aws-kms-key-id"] == "arn:aws:kms:books-key", key
+        assert json.loads(base64.b64decode(headers["x-amz-server-side-encryption-context"] or "e30=")) == context, key
+    return own_keys
 
 
 def test_every_object_reports_the_key(processes, store):
@@ -43,15 +57,53 @@ def test_every_object_reports_the_key(processes, store):
     for name in ("books", "books-branch", "books-copy", "books-restored"):
         assert namespace(server, name).metadata().encryption.to_dict() == ENCRYPTION
     server.stop()
-    own_keys = [key for key in keys(store) if any(part in key for part in ("/ns/", "/backups/", "~hint"))]
+    own_keys = check_objects(store, ENCRYPTION["encryption_context"])
     for part in ("/wal/", "/manifest/", ".parquet", ".idx", ".vix", "/pins/", "/backups/", ".avro", "~hint"):
         assert any(part in key for key in own_keys), part
-    for key in own_keys:
-        headers, _ = fetch(store, key, "HEAD")
-        assert headers["x-amz-server-side-encryption-aws-kms-key-id"] == "arn:aws:kms:books-key", key
-        context = json.loads(base64.b64decode(headers["x-amz-server-side-encryption-context"]))
-        assert context == ENCRYPTION["encryption_context"], key
     print(len(own_keys), "objects report the key")
+
+
+@pytest.mark.parametrize(
+    ("program", "script", "expected"),
+    [
+        ("node", "encryption.mjs", [[[1, 2], {"mode": "customer-managed", "key_name": "books-key"}]] * 3),
+        (
+            os.environ["ELACSYM_TEST_OLDER_PYTHON"],
+            "older_client.py",
+            [[[1, 2], {"cmek": {"key_name": "books-key"}}]] * 2,
+        ),
+    ],
+    ids=["typescript", "older python"],
+)
+def test_other_official_clients_name_a_key_unchanged(processes, store, program, script, expected):
+    server = processes.serve(store.settings | SETTINGS)
+    command = [program, Path(__file__).with_name(script), server.url, "books-key"]
+    assert json.loads(processes.run(command, {"ELACSYM_TEST_NODE": os.environ["ELACSYM_TEST_NODE"]})) == expected
+    server.stop()
+    check_objects(store, {})
+
+
+def test_forwarded_writes_and_imports_keep_the_key(processes, store, tmp_path):
+    servers = [processes.serve(store.settings | SETTINGS) for _ in range(2)]
+    creation = json.dumps({"schema": {"id": "uint"}, "encryption": ENCRYPTION}).encode()
+    OPENER.open(Request(f"{servers[0].url}/v1/namespaces/books", creation, method="PUT"), timeout=30).close()
+
+    def is_forwarded():
+        for server in servers:
+            write(server, "books", [1], encryption=ENCRYPTION)
+        return any(server.metrics().get('elacsym_fleet_calls_total{kind="write",result="ok"}') for server in servers)
+
+    eventually(is_forwarded)
+    for server in servers:
+        with pytest.raises(turbopuffer.BadRequestError, match="fixed when a namespace is created"):
+            write(server, "books", [2], encryption={"mode": "default"})
+    file = tmp_path / "books.ndjson"
+    file.write_text("".join(json.dumps({"id": id, "vector": [id] * 64}) + "\n" for id in range(100, 400)))
+    processes.run([BINARY, "import", "books", file, "--url", servers[0].url])
+    assert servers[1].ids() == [1, *range(100, 400)]
+    for server in servers:
+        server.stop()
+    check_objects(store, ENCRYPTION["encryption_context"])
 
 
 def test_unknown_key_and_a_store_that_ignores_keys_are_refused(processes, store):
@@ -90,6 +142,8 @@ def test_revoked_key_closes_only_its_namespace_and_leaves_nothing_on_disk(proces
             minio = start_minio(processes, address, key)
             eventually(lambda expected=expected: read("books") == expected, 10)
             assert read("plain") == (200, None)
+            output = processes.run([BINARY, "maintain", "--sweep-every", "0s"], store.settings | SETTINGS)
+            assert ("books: skipped" in output) == (expected[0] == 403), output
         server.stop()
         store.shutdown()
     assert [has_vector(cache, 7.25), has_vector(cache, 9.25)] == [False, True]

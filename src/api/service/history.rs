@@ -13,11 +13,12 @@ use crate::engine::{
     BackupList, BackupReport, CopyReport, Engine, Merge, Operation, Report, Snapshot, Undo,
     Versions, after_commit,
 };
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::query::request::Point;
 use crate::tenancy::check_result_count;
 use crate::types::NamespaceName;
 use crate::types::document::RawValue;
+use crate::types::encryption::Encryption;
 use crate::wire::history::copy::CopyRequest;
 
 /// The number of versions in a response, unless the request or a quota sets another.
@@ -28,6 +29,25 @@ impl Tenant {
     pub fn branch_from<'a>(&'a self, source: &'a NamespaceName) -> Call<'a, CopyReport> {
         self.perform(Action::Write, async move {
             let source = self.caller().find_source(source).await?;
+            self.engine().history().branch(self.name(), &source).await
+        })
+    }
+
+    /// Like `branch_from`, if the source has this encryption.
+    pub fn branch_with<'a>(
+        &'a self,
+        source: &'a NamespaceName,
+        encryption: &'a Encryption,
+    ) -> Call<'a, CopyReport> {
+        self.perform(Action::Write, async move {
+            let source = self.caller().find_source(source).await?;
+            let key = self.engine().describe(&source).await?.encryption_key;
+            if key.as_ref() != encryption.key() {
+                return Err(Error::invalid(format!(
+                    "a branch has the `encryption` of its source: expected that of `{source}`, found another; to change it, copy the \
+                     namespace with `dest_encryption`"
+                )));
+            }
             self.engine().history().branch(self.name(), &source).await
         })
     }

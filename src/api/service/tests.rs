@@ -19,6 +19,7 @@ use crate::runtime::{MemoryBudget, Meter};
 use crate::tenancy::AliasChange;
 use crate::types::document::RawValue;
 use crate::types::embedding::{EmbedSpec, EmbeddingUpdate};
+use crate::types::encryption::Encryption;
 use crate::types::{NamespaceName, NamespaceSchema};
 use crate::wire::admin::keys::{parse_key, parse_key_quotas};
 use crate::wire::admin::page::Page;
@@ -199,6 +200,7 @@ fn cases() -> Vec<Case> {
         tenant!(Writer, ReadOnly, begin_rewrite(1)),
         tenant!(Writer, ReadOnly, create_snapshot("first")),
         tenant!(Writer, ReadOnly, branch_from(&name("acme-source"))),
+        tenant!(Writer, ReadOnly, branch_with(&name("acme-source"), &Encryption::Default)),
         tenant!(Writer, ReadOnly, begin_copy(parse(parse_copy, json!({"source_namespace": "acme-source"})))),
         tenant!(Writer, ReadOnly, begin_merge(parse(parse_merge, json!({"from": "acme-source"})).0)),
         tenant!(Admin, Suspension, backups(None)),

@@ -33,12 +33,9 @@ pub(super) async fn fork(
     tenant: &Tenant,
     fork: Fork,
 ) -> Reply {
-    match fork {
-        Fork::Branch(source) => {
-            let report = tenant.branch_from(&source).await?;
-            let elapsed_ms = start_time.elapsed_ms(tenant.caller().service());
-            Ok(Json(copy_reply(&report, elapsed_ms)).into_response())
-        }
+    let report = match fork {
+        Fork::Branch(source) => tenant.branch_from(&source).await?,
+        Fork::BranchWith(source, encryption) => tenant.branch_with(&source, &encryption).await?,
         Fork::Copy(copy) => {
             let operation = tenant.begin_copy(copy).await?;
             // Any other client would take a 202 for the finished copy.
@@ -47,9 +44,11 @@ pub(super) async fn fork(
             } else {
                 u64::MAX
             };
-            respond(tenant, &operation, wait_ms).await
+            return respond(tenant, &operation, wait_ms).await;
         }
-    }
+    };
+    let elapsed_ms = start_time.elapsed_ms(tenant.caller().service());
+    Ok(Json(copy_reply(&report, elapsed_ms)).into_response())
 }
 
 /// `POST /v2/namespaces/{ns}/async`: starts a copy.

@@ -59,6 +59,8 @@ impl<'a, T: FromJson<'a>> FromJson<'a> for NameOr<T> {
 #[derive(Debug)]
 pub enum Fork {
     Branch(NamespaceName),
+    /// A branch whose source must have this encryption.
+    BranchWith(NamespaceName, Encryption),
     Copy(CopyRequest),
 }
 

@@ -60,7 +60,7 @@ object! {
         position: Option<PositionMove>,
         /// Creates the namespace as a copy of another. Excludes all other fields but `sharding` and `encryption`.
         copy_from_namespace: Option<NameOr<CopySource>>,
-        /// Creates the namespace as a branch of another, without copying data. Excludes all other fields.
+        /// Creates the namespace as a branch of another, without copying data. Excludes all other fields but `encryption`.
         branch_from_namespace: Option<NameOr<BranchSource>>,
         /// Shards a namespace that has no number of shards yet. Another number is refused.
         sharding: Option<ShardSettings>,
@@ -143,15 +143,11 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
             ));
         }
         (None, Some(branch)) => {
-            if matches!(
-                fields.take_encryption()?,
-                Some(Encryption::CustomerManaged(_))
-            ) {
-                return Err(Error::invalid(
-                    "a branch has the `encryption` of its source: for another key, copy it with `dest_encryption`",
-                ));
+            let source = branch.into_name(BRANCH_FIELD)?;
+            match fields.take_encryption()? {
+                Some(encryption) => (BRANCH_FIELD, Fork::BranchWith(source, encryption)),
+                None => (BRANCH_FIELD, Fork::Branch(source)),
             }
-            (BRANCH_FIELD, Fork::Branch(branch.into_name(BRANCH_FIELD)?))
         }
         (Some(_), Some(_)) => {
             return Err(Error::invalid(format!(

@@ -69,12 +69,12 @@ impl Keys {
 
 /// A bucket layer that gives each write below `ns/` the key of its namespace.
 #[derive(Debug)]
-pub(super) struct KeysLayer {
+pub(super) struct NamespaceKeyLayer {
     pub(super) wrapped_bucket: Arc<dyn Bucket>,
     pub(super) keys: Arc<Keys>,
 }
 
-impl KeysLayer {
+impl NamespaceKeyLayer {
     /// Runs a write under the key of its object. Without knowing that key, it writes nothing.
     async fn write<T>(
         &self,
@@ -106,7 +106,7 @@ impl KeysLayer {
 }
 
 #[async_trait]
-impl Layer for KeysLayer {
+impl Layer for NamespaceKeyLayer {
     fn wrapped(&self) -> &dyn Bucket {
         &*self.wrapped_bucket
     }

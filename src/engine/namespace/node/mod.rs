@@ -24,7 +24,7 @@ use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 
 use self::admission::Admission;
 use self::growth::GrowthBudget;
-use self::keys::{Keys, KeysLayer};
+use self::keys::{Keys, NamespaceKeyLayer};
 use self::ledger::{Ledger, LedgerLayer};
 use self::memory_indexes::{MemoryIndexLayer, MemoryIndexes};
 use self::quarantine::{Quarantine, UnreadableNamespaces};
@@ -182,7 +182,7 @@ impl NodeState {
         let keys = Arc::<Keys>::default();
         // No other store takes a customer's key.
         let keyed_bucket: Arc<dyn Bucket> = match world.bucket.provider() {
-            Some(Provider::S3) => Arc::new(KeysLayer {
+            Some(Provider::S3) => Arc::new(NamespaceKeyLayer {
                 wrapped_bucket: world.bucket,
                 keys: Arc::clone(&keys),
             }),
