@@ -13,7 +13,8 @@ from proxy import KEY, SECRET, OneWriteASecond, checks_then_writes, error, ignor
 
 def test_per_key_write_throttling_fails_no_start_or_write(processes, store):
     store.quirk = OneWriteASecond()
-    servers = [processes.serve(store.settings) for _ in range(2)]
+    # Two servers of one fleet would forward their writes, and not race for a slot.
+    servers = [processes.serve(store.settings | {"ELACSYM_FLEET__ENABLED": value}) for value in ("true", "false")]
     with ThreadPoolExecutor(2) as pool:
         for n in range(0, 40, 2):
             list(pool.map(lambda server, id: server.write(id), servers, (n, n + 1)))
