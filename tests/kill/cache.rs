@@ -1,6 +1,7 @@
 //! Faults in a live cache directory must cause neither wrong results nor failed queries.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::process::Command;
@@ -13,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::client::Client;
 use crate::full::Disk;
+use crate::kills::StopOnDrop;
 use crate::server::{Process, Server, sleep};
 use crate::unwritable::{can_run, files, large_row};
 
@@ -70,6 +72,8 @@ fn read_while(server: &Server, texts: &[String], happens: impl FnOnce()) {
         }
     };
     thread::scope(|scope| {
+        // The scope waits for the readers even if the fault panics.
+        let _stop = StopOnDrop(&ends);
         let readers: Vec<_> = (0..READERS)
             .map(|at| scope.spawn(move || reader(at)))
             .collect();
@@ -83,7 +87,6 @@ fn read_while(server: &Server, texts: &[String], happens: impl FnOnce()) {
         wait(ANSWERS);
         happens();
         wait(n_answers.load(Ordering::Relaxed) + ANSWERS);
-        ends.store(true, Ordering::Relaxed);
     });
 }
 
@@ -99,18 +102,27 @@ fn found_on_disk(server: &Server) -> u64 {
 /// Overwrites part of every page of every file.
 fn damage(folder: &Path) {
     for (path, bytes) in files(folder) {
-        let file = File::options().write(true).open(path).expect("a file");
+        let file = match File::options().write(true).open(path) {
+            // The server probes its disk with a file that it removes again.
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            file => file.expect("a file"),
+        };
         for at in (1_000..bytes).step_by(4 << 10) {
             file.write_all_at(&[0x5a; 16], at).expect("written");
         }
     }
 }
 
+/// Removes the folder, again if the server creates a file in it meanwhile.
+fn delete(folder: &Path) {
+    let is_deleted = (0..10).any(|_| fs::remove_dir_all(folder).is_ok());
+    assert!(is_deleted, "{}", folder.display());
+}
+
 #[test]
 fn queries_survive_a_cache_folder_corrupted_or_deleted_under_load() {
     let directory = TempDir::new().expect("a directory");
     let texts = bucket(directory.path());
-    let delete = |folder: &Path| fs::remove_dir_all(folder).expect("deleted");
     for (name, happens) in [("damaged", damage as fn(&Path)), ("deleted", delete)] {
         let folder = directory.path().join(name);
         let server = serve(&[], directory.path(), &folder);

@@ -88,7 +88,11 @@ pub(crate) fn files(root: &Path) -> Vec<(PathBuf, u64)> {
             if path.ends_with("dirty") {
                 continue;
             }
-            let metadata = fs::symlink_metadata(&path).expect("it is there");
+            let metadata = match fs::symlink_metadata(&path) {
+                // A running server has removed it since the listing.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+                metadata => metadata.expect("its metadata"),
+            };
             if metadata.is_dir() {
                 todo.push(path);
             } else {
