@@ -16,6 +16,7 @@ use foyer::{
 };
 use futures::FutureExt;
 use tokio::io::{AsyncSeekExt, AsyncWriteExt};
+use tokio::sync::Mutex as AsyncMutex;
 
 use super::PartKey;
 use super::disk::StoredPart;
@@ -40,6 +41,8 @@ pub(super) struct Partition {
     is_offered: AtomicBool,
     /// Whether a clearing has run since then, which starts the count of writes anew.
     is_cleared: AtomicBool,
+    /// Held to create or remove files. A new file fails a clearing, and a reopening beside one would keep the removed files.
+    folder_lock: AsyncMutex<()>,
 }
 
 /// The place and the sizes of a partition.
@@ -56,6 +59,7 @@ impl Partition {
             cache: ArcSwap::from_pointee(layout.open().await?),
             is_offered: AtomicBool::new(false),
             is_cleared: AtomicBool::new(false),
+            folder_lock: AsyncMutex::new(()),
             layout,
         })
     }
@@ -92,7 +96,7 @@ impl Partition {
             if !is_offered && !is_broken {
                 continue;
             }
-            if self.layout.probe().await.is_err() {
+            if !self.probe().await {
                 is_broken = true;
             } else if is_broken {
                 is_broken = !self.reopen().await;
@@ -106,6 +110,7 @@ impl Partition {
 
     /// Removes the files, and goes on with empty ones. Writes in between reach only the removed files.
     pub(super) async fn clear(&self) -> foyer::Result<()> {
+        let _guard = self.folder_lock.lock().await;
         self.is_cleared.store(true, Ordering::Relaxed);
         match tokio::fs::remove_dir_all(&self.layout.folder).await {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -121,8 +126,15 @@ impl Partition {
         Ok(())
     }
 
+    /// Returns whether the disk takes writes.
+    async fn probe(&self) -> bool {
+        let _guard = self.folder_lock.lock().await;
+        self.layout.probe().await.is_ok()
+    }
+
     /// Returns whether it succeeded. Until then the old cache serves reads.
     async fn reopen(&self) -> bool {
+        let _guard = self.folder_lock.lock().await;
         let folder = self.layout.folder.display();
         match self.layout.open().await {
             Ok(cache) => {
@@ -175,5 +187,66 @@ impl Layout {
         };
         let write_result = write_result.await;
         write_result.and(tokio::fs::remove_file(&path).await)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use bytes::Bytes;
+    use futures::future::{Either, join, maybe_done};
+    use futures::poll;
+
+    use super::super::Part;
+    use super::*;
+
+    const KEY: PartKey = PartKey {
+        hash: 1,
+        part: Part::Block(0),
+    };
+
+    async fn with_a_part(folder: PathBuf) -> Partition {
+        let layout = Layout {
+            folder,
+            bytes: 64 << 20,
+            buffer_bytes: 4 << 20,
+        };
+        let partition = Partition::open(layout).await.expect("it opens");
+        let bytes = Bytes::from_static(b"erased");
+        partition.put(KEY, StoredPart { bytes, sum: 0 });
+        partition.cache().storage().wait().await;
+        assert!(partition.may_have(&KEY));
+        partition
+    }
+
+    #[tokio::test]
+    async fn clearing_at_any_step_of_a_probe_or_a_reopening_fails_neither_and_leaves_no_part() {
+        for is_probe in [false, true] {
+            for n_steps in 1.. {
+                let folder = tempfile::tempdir().expect("a folder");
+                let partition = with_a_part(folder.path().join("parts")).await;
+                let mut repair = pin!(maybe_done(match is_probe {
+                    true => Either::Left(partition.probe()),
+                    false => Either::Right(partition.reopen()),
+                }));
+                let mut has_ended = false;
+                for _ in 0..n_steps {
+                    has_ended = poll!(repair.as_mut()).is_ready();
+                    sleep_ms(5).await;
+                }
+                // The clearing gets the time to overtake.
+                let mut clearing = pin!(maybe_done(partition.clear()));
+                within_ms(50, clearing.as_mut()).await;
+                join(repair.as_mut(), clearing.as_mut()).await;
+                let when = format!("probe: {is_probe}, step {n_steps}");
+                assert_eq!(repair.take_output(), Some(true), "{when}");
+                assert!(matches!(clearing.take_output(), Some(Ok(()))), "{when}");
+                assert!(!partition.may_have(&KEY), "{when}");
+                if has_ended {
+                    break;
+                }
+            }
+        }
     }
 }
