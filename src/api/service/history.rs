@@ -13,7 +13,7 @@ use crate::engine::{
     BackupList, BackupReport, CopyReport, Engine, Merge, Operation, Report, Snapshot, Undo,
     Versions, after_commit,
 };
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::query::request::Point;
 use crate::tenancy::check_result_count;
 use crate::types::NamespaceName;
@@ -41,14 +41,10 @@ impl Tenant {
     ) -> Call<'a, CopyReport> {
         self.perform(Action::Write, async move {
             let source = self.caller().find_source(source).await?;
-            let key = self.engine().describe(&source).await?.encryption_key;
-            if key.as_ref() != encryption.key() {
-                return Err(Error::invalid(format!(
-                    "a branch has the `encryption` of its source: expected that of `{source}`, found another; to change it, copy the \
-                     namespace with `dest_encryption`"
-                )));
-            }
-            self.engine().history().branch(self.name(), &source).await
+            let history = self.engine().history();
+            history
+                .branch_with(self.name(), &source, Some(encryption))
+                .await
         })
     }
 

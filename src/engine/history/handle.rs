@@ -58,7 +58,18 @@ impl History {
         target: &NamespaceName,
         source: &NamespaceName,
     ) -> Result<CopyReport> {
-        let report = self.branch_at(target, source, None).await;
+        self.branch_with(target, source, None).await
+    }
+
+    /// Like `branch`, if `source` has `encryption`, which a branch inherits. Errors: also `InvalidRequest`.
+    #[boxed]
+    pub async fn branch_with(
+        &self,
+        target: &NamespaceName,
+        source: &NamespaceName,
+        encryption: Option<&Encryption>,
+    ) -> Result<CopyReport> {
+        let report = self.branch_at(target, source, None, encryption).await;
         self.count_operation(HistoryOperation::Branch, report)
     }
 
@@ -67,6 +78,7 @@ impl History {
         target: &NamespaceName,
         source: &NamespaceName,
         snapshot: Option<&str>,
+        encryption: Option<&Encryption>,
     ) -> Result<CopyReport> {
         let branch = |source: Arc<Namespace>| {
             let (catalog, target, snapshot) = (
@@ -74,8 +86,11 @@ impl History {
                 target.clone(),
                 snapshot.map(str::to_owned),
             );
-            let includes_erased = self.includes_erased;
+            let (includes_erased, encryption) = (self.includes_erased, encryption.cloned());
             async move {
+                if let Some(encryption) = &encryption {
+                    source.check_encryption(encryption).await?;
+                }
                 if let Some(snapshot) = snapshot.as_deref().filter(|_| !includes_erased) {
                     let state = Arc::clone(&source.live_view().await?.state);
                     let seq = snapshot_in(&state, &source.name, snapshot)?.seq;
@@ -209,7 +224,7 @@ impl History {
             async move { super::restore_snapshot(&namespace, &snapshot, includes_erased).await }
         };
         let report = match target.filter(|target| *target != name) {
-            Some(target) => self.branch_at(target, name, Some(snapshot)).await,
+            Some(target) => self.branch_at(target, name, Some(snapshot), None).await,
             None => self.catalog.with_namespace(name, restore_in_place).await,
         };
         self.count_operation(HistoryOperation::Restore, report)

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use super::embed::{self, Payment};
 use super::{FirstWrite, PaidVectors};
 use crate::catalog::{Attempt, Catalog, ModelCharge};
-use crate::error::{Code, Error, Result};
+use crate::error::{Code, Result};
 use crate::namespace::{
     IdempotencyKey, Namespace, NodeState, WriteRequest, WriteTerms, admit_creation,
 };
@@ -139,7 +139,7 @@ impl Writer {
                 },
             };
             if let Some(encryption) = encryption
-                && let Err(error) = check_encryption(&namespace, encryption).await
+                && let Err(error) = namespace.check_encryption(encryption).await
             {
                 return conclude(namespace, Err(error));
             }
@@ -211,23 +211,4 @@ impl Writer {
         };
         self.shared.compute.run_sized(bytes, check).await?
     }
-}
-
-/// Checks that a namespace has the encryption that a write names. Errors: `InvalidRequest`; `NotFound` if it was dropped.
-#[boxed]
-async fn check_encryption(namespace: &Arc<Namespace>, encryption: &Encryption) -> Result<()> {
-    let own_key = namespace.view().state.encryption_key();
-    if own_key.as_ref() == encryption.key() {
-        return Ok(());
-    }
-    // The name may belong to another incarnation by now.
-    namespace.live_view().await?;
-    let expected = own_key.map_or("no key".to_owned(), |key| {
-        format!("key `{}` with its context", key.name)
-    });
-    Err(Error::invalid(format!(
-        "`encryption` is fixed when a namespace is created: expected {expected}, as `{}` has; to change it, copy the namespace with \
-         `dest_encryption`",
-        namespace.name
-    )))
 }
