@@ -75,6 +75,16 @@ struct Visit {
     is_dirty: bool,
 }
 
+/// The state in which a visit leaves a namespace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum VisitOutcome {
+    /// Without unflushed rows, or gone.
+    Flushed,
+    /// With new rows, or with work that has failed.
+    Dirty,
+    OutOfTime,
+}
+
 impl Jobs {
     /// Does the work that is due in the bucket. Work that outlasts the limit goes on until the engine drains.
     ///
@@ -163,27 +173,30 @@ impl Run<'_> {
         outcome
     }
 
-    /// Visits a namespace, and returns whether it is left without unflushed rows; `None` at the time limit.
-    async fn visit(&self, name: NamespaceName) -> Option<bool> {
+    async fn visit(&self, name: NamespaceName) -> VisitOutcome {
         let (jobs, visited_name) = (self.jobs.clone(), name.clone());
         let outcome = self
             .in_time(async move { jobs.visit(&visited_name).await })
-            .await?;
+            .await;
         let mut report = self.report.lock();
-        Some(match outcome {
-            Ok(visit) => {
+        match outcome {
+            None => VisitOutcome::OutOfTime,
+            Some(Ok(visit)) => {
                 report.namespaces += 1;
                 report.flushes += visit.flushes;
                 report.merges += visit.merges;
                 report.deleted_objects += visit.deleted_objects;
-                !visit.is_dirty
+                match visit.is_dirty {
+                    true => VisitOutcome::Dirty,
+                    false => VisitOutcome::Flushed,
+                }
             }
-            Err(error) if error.code() == Code::NamespaceNotFound => true,
-            Err(error) => {
+            Some(Err(error)) if error.code() == Code::NamespaceNotFound => VisitOutcome::Flushed,
+            Some(Err(error)) => {
                 report.failures.push((name, error));
-                false
+                VisitOutcome::Dirty
             }
-        })
+        }
     }
 
     /// Visits the namespaces that hints name, and replaces those hints by one for what is left.
@@ -192,7 +205,7 @@ impl Run<'_> {
         let (keys, names) = read_hints(&*shared.bucket).await?;
         let this = &*self;
         let visit = |(id, name): (NamespaceId, NamespaceName)| async move {
-            (this.visit(name.clone()).await != Some(true)).then_some((id, name))
+            (this.visit(name.clone()).await != VisitOutcome::Flushed).then_some((id, name))
         };
         let visits = stream::iter(names.clone())
             .map(visit)
@@ -253,7 +266,7 @@ impl Run<'_> {
     async fn visit_page(&self, names: &[NamespaceName]) -> Option<usize> {
         let visit = |(position, name): (usize, NamespaceName)| async move {
             let is_hinted = self.hinted_names.contains(&name);
-            (!is_hinted && self.visit(name).await.is_none()).then_some(position)
+            (!is_hinted && self.visit(name).await == VisitOutcome::OutOfTime).then_some(position)
         };
         let visits = stream::iter(names.iter().cloned()).enumerate().map(visit);
         let positions: Vec<Option<usize>> = visits.buffer_unordered(VISITS_AT_ONCE).collect().await;

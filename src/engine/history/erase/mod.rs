@@ -4,13 +4,16 @@
 
 mod family;
 mod holders;
+mod report;
+mod request;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 
 use self::family::Relative;
 use self::holders::Subject;
+pub use self::report::{ErasedNamespace, ErasureReport, Holder, HolderKind};
+pub use self::request::{Erase, Reach, ReachOf};
 use super::backup::Repository;
 use super::{COMMIT_ATTEMPTS_MAX, check_running};
 use crate::catalog::Catalog;
@@ -31,125 +34,6 @@ use crate::{filter, maintain, read};
 const DOCUMENTS_MAX: usize = 1_000_000;
 /// Documents deleted in one commit.
 const DOCUMENTS_PER_COMMIT: usize = 100_000;
-
-/// The rights of a request in a related namespace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
-    /// The report does not even name it.
-    Hidden,
-    /// The report names it, and what it holds.
-    Inspect,
-    /// The options apply to it too.
-    Erase,
-}
-
-/// The lookup of those rights.
-#[derive(Clone)]
-pub struct ReachOf(pub Arc<dyn Fn(&NamespaceName) -> Reach + Send + Sync>);
-
-impl Default for ReachOf {
-    fn default() -> Self {
-        Self(Arc::new(|_| Reach::Erase))
-    }
-}
-
-impl fmt::Debug for ReachOf {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ReachOf")
-    }
-}
-
-/// A request to erase documents.
-#[derive(Debug, Clone)]
-pub struct Erase {
-    /// The documents, hidden ones included.
-    pub filter: Filter,
-    /// Whether to report only.
-    pub dry_run: bool,
-    /// Whether to erase them in the related namespaces too: branches, their sources, and the branches of those.
-    pub erases_branches: bool,
-    /// Whether to delete the snapshots that hold them.
-    pub drops_snapshots: bool,
-    /// Whether to delete the backups that hold them.
-    pub drops_backups: bool,
-    /// Whether to end the undelete period of related namespaces.
-    pub drops_deleted_namespaces: bool,
-    /// The bucket of the backups, unless it is the default one.
-    pub backup_url: Option<String>,
-    /// The name of the API key that asks for it.
-    pub author: Option<Arc<str>>,
-    /// The rights of that key.
-    pub reach: ReachOf,
-}
-
-impl Erase {
-    /// A request for the documents that match a filter, in one namespace alone.
-    pub fn new(filter: Filter) -> Self {
-        Self {
-            filter,
-            dry_run: false,
-            erases_branches: false,
-            drops_snapshots: false,
-            drops_backups: false,
-            drops_deleted_namespaces: false,
-            backup_url: None,
-            author: None,
-            reach: ReachOf::default(),
-        }
-    }
-}
-
-/// The receipt of an erasure. It names no document.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ErasureReport {
-    /// Whether nothing was changed.
-    pub dry_run: bool,
-    /// The namespaces in which documents were erased, the requested one first.
-    pub namespaces: Vec<ErasedNamespace>,
-    /// The holders that the options have removed.
-    pub dropped: Vec<Holder>,
-    /// The holders that are left.
-    pub remaining: Vec<Holder>,
-    /// The related namespaces that the request may not see, which may hold the documents too.
-    pub n_hidden: u64,
-}
-
-/// The work of an erasure in one namespace.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ErasedNamespace {
-    /// The name.
-    pub name: NamespaceName,
-    /// The documents that were deleted.
-    pub rows: u64,
-    /// The files.
-    pub rewritten: ErasureWork,
-}
-
-/// The kind of a [`Holder`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HolderKind {
-    /// A snapshot, with its tag in the Iceberg table.
-    Snapshot,
-    /// A backup.
-    Backup,
-    /// A related namespace, with its history and the files that it borrows.
-    Branch,
-    /// A related namespace in its undelete period.
-    DeletedNamespace,
-}
-
-/// A place that holds erased documents, or may.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Holder {
-    /// The kind.
-    pub kind: HolderKind,
-    /// The namespace that it is, or belongs to.
-    pub namespace: NamespaceName,
-    /// The name of a snapshot or a backup.
-    pub name: Option<String>,
-    /// The rows found in it; `None` if that cannot be told.
-    pub rows: Option<u64>,
-}
 
 /// Checks what could refuse a request in the namespace that it names. Errors: `InvalidRequest`, `NotFound`, `Unavailable`.
 pub(crate) async fn check_erasure(namespace: &Arc<Namespace>, request: &Erase) -> Result<()> {
@@ -217,6 +101,7 @@ pub(crate) async fn erase(
             ..ErasureReport::default()
         },
     };
+    // A filter that does not fit one namespace must change none. The deletion then looks again, at a newer state.
     for target in &targets {
         let within = |error: Error| error.within(&format!("namespace `{}`", target.name));
         let ids = check_target(target, &request.filter)
@@ -320,6 +205,7 @@ impl ErasureRun<'_> {
                         .await?;
                 }
                 Err(error) if error.kind() != ErrorKind::InvalidRequest => return Err(error),
+                // It has some, or too many to list, or ids of another type. Without the note, its merge needs `include_erased`.
                 _ => {}
             }
         }

@@ -72,9 +72,8 @@ async fn rewrite_files(
     rewritten: &mut ErasureWork,
 ) -> Result<()> {
     let has_deletions = (flushed.erasure).is_none_or(|erasure| erasure.has_new_deletions());
-    let is_orphan = |index: &Arc<VectorIndex>| flushed.schema.by_id(index.attribute).is_none();
     if !has_deletions
-        && !flushed.vector_indexes().into_iter().any(is_orphan)
+        && !(flushed.vector_indexes().iter()).any(|index| has_lost_attribute(index, flushed))
         && stale_segments(namespace, flushed).await?.is_empty()
     {
         return Ok(());
@@ -91,6 +90,10 @@ async fn rewrite_files(
         progress.advance();
     }
     replace_vector_indexes(namespace, has_deletions, progress, rewritten).await
+}
+
+fn has_lost_attribute(index: &VectorIndex, state: &State) -> bool {
+    state.schema.by_id(index.attribute).is_none()
 }
 
 /// Merges a segment away, unless another worker does.
@@ -136,7 +139,7 @@ async fn replace_vector_indexes(
         let is_stale = |index: &&Arc<VectorIndex>| {
             let claim = path::claim_of(namespace.id(), index.key());
             has_deletions && claim.is_none_or(|claim| !own_claims.contains(&claim))
-                || state.schema.by_id(index.attribute).is_none()
+                || has_lost_attribute(index, state)
         };
         let indexes = state.vector_indexes().into_iter();
         indexes.filter(is_stale).cloned().collect()
