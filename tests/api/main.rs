@@ -71,6 +71,7 @@ mod skip;
 #[path = "../../benches/support/slow.rs"]
 mod slow;
 mod snapshots;
+mod stall;
 #[path = "../s3/store.rs"]
 mod store;
 mod streams;

@@ -100,7 +100,7 @@ fn ids(store: &Store) -> BTreeSet<NamespaceId> {
 }
 
 /// The newest state; `None` for a log without a slot. Tolerates occasional concurrent truncation.
-async fn newest_state(node: &Node, id: NamespaceId) -> Result<Option<State>> {
+pub(crate) async fn newest_state(node: &Node, id: NamespaceId) -> Result<Option<State>> {
     for _ in 0..TRIES_MAX {
         if let Some(state) = look(node, id).await? {
             return Ok(Some(state).filter(|state| state.seq.0 > 0));

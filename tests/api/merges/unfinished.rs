@@ -1,63 +1,14 @@
 //! Merges that were killed, or that stall while another runs.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use elacsym::store::{Bucket, CreateOutcome, Layer, StoreError};
 use serde_json::{Value, json};
-use tokio::sync::Notify;
 
 use super::{branched, merge, patch, upsert};
 use crate::branches::compact;
 use crate::rig::{Rig, assert_includes, forgetful};
-
-/// A server's way to a store, which can stop before or after the create of a log slot.
-#[derive(Debug)]
-struct Stall {
-    inner: Arc<dyn Bucket>,
-    /// Such points to pass before the stop; negative for never.
-    n_points: AtomicI64,
-    reached: Notify,
-    released: Notify,
-}
-
-impl Stall {
-    /// Starts a server behind it. Each `seed` gives other random numbers.
-    fn server(inner: Arc<dyn Bucket>, seed: usize) -> (Rig, Arc<Self>) {
-        let stall = Arc::new(Self {
-            inner,
-            n_points: AtomicI64::new(-1),
-            reached: Notify::new(),
-            released: Notify::new(),
-        });
-        let mut first = Rig::on(Arc::clone(&stall) as _, forgetful);
-        let server = std::iter::repeat_with(|| first.another()).nth(seed + 1);
-        (server.expect("a server"), stall)
-    }
-
-    async fn pass(&self, key: &str) {
-        if key.contains("/wal/") && self.n_points.fetch_sub(1, Ordering::SeqCst) == 0 {
-            self.reached.notify_one();
-            self.released.notified().await;
-        }
-    }
-}
-
-#[async_trait]
-impl Layer for Stall {
-    fn wrapped(&self) -> &dyn Bucket {
-        &*self.inner
-    }
-
-    async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        self.pass(key).await;
-        let outcome = self.inner.create(key, bytes).await;
-        self.pass(key).await;
-        outcome
-    }
-}
+use crate::stall::Stall;
 
 /// Runs a merge on another server up to its point `n`, then `meanwhile`, then the rest. `None` if it has fewer points.
 async fn stalled(

@@ -1,10 +1,14 @@
 //! The route of erasure: its input, its receipt, its permission and its audit entries. `tests/sim/erasure` searches the objects.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
 use elacsym::store::Bucket;
 use serde_json::{Value, json};
 
 use super::{KEYS, OPERATOR, Server, all_rows, request_as, slow_rig, upsert};
 use crate::rig::{Rig, assert_includes, ids};
+use crate::stall::Stall;
 
 const ERASE: &str = "/v1/namespaces/t/erase";
 const MERGE: &str = "/v1/namespaces/t/merge";
@@ -126,6 +130,39 @@ async fn branch_is_merged_unasked_only_if_no_erasure_has_left_it_out() {
         );
         assert_eq!(server.ids_of("t").await.contains(&7), is_allowed, "{steps}");
     }
+}
+
+#[tokio::test]
+async fn erasure_that_dies_before_it_tells_the_branch_makes_the_merge_ask_and_brings_nothing_back()
+{
+    let (erase, mut statuses) = (json!({"ids": [1], "erase_branches": true}), Vec::new());
+    // Up to the branch's note. The simulation kills at the later steps.
+    for n_points in 0.. {
+        let rig = Rig::new();
+        rig.write(upsert(1..=3)).await;
+        rig.write_to("draft", json!({"branch_from_namespace": "t"}))
+            .await;
+        let (victim, stall) = Stall::server(Arc::clone(&rig.store) as _, 0);
+        stall.n_points.store(n_points, Ordering::SeqCst);
+        tokio::select! {
+            () = stall.reached.notified() => {}
+            answer = victim.call("POST", ERASE, erase.clone()) => panic!("{answer:?} after {statuses:?}"),
+        }
+        rig.ok("POST", ERASE, erase.clone()).await;
+        rig.write_to("draft", upsert([7])).await;
+        let (status, _) = rig.call("POST", MERGE, json!({"from": "draft"})).await;
+        if status != 200 {
+            let merge = json!({"from": "draft", "include_erased": true});
+            rig.ok("POST", MERGE, merge).await;
+        }
+        assert_eq!(rig.all_ids().await, [2, 3, 7], "{n_points}");
+        statuses.push(status);
+        statuses.dedup();
+        if statuses.len() == 3 {
+            break;
+        }
+    }
+    assert_eq!(statuses, [200, 409, 200]);
 }
 
 #[tokio::test]

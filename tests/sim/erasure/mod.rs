@@ -14,6 +14,7 @@ use elacsym_engine::engine::{Erase, ErasureReport, Holder, HolderKind};
 use elacsym_engine::error::Code;
 use elacsym_engine::format::path;
 use elacsym_engine::lsm::erasure_rules::Deadline;
+use elacsym_engine::lsm::state::Lifecycle;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::types::NamespaceName;
 use elacsym_engine::types::document::RawValue;
@@ -24,6 +25,7 @@ use harness::world::World;
 use self::history::{Cluster, DOCUMENTS, MINUTE_MS, UNDELETE_MS, id, name};
 use self::scan::{Mark, Scan};
 use crate::branches::{Verdict, must};
+use crate::objects::newest_state;
 
 /// Events that must occur in a default run.
 pub(crate) const REQUEST_EVENTS: [&str; 13] = [
@@ -88,19 +90,16 @@ impl Cluster {
 
     async fn check_store(&self, marks: &[Mark]) -> Verdict {
         let scan = Scan::of(&self.store);
-        let (holders, mut unexplained) = (
-            scan.find(marks),
-            scan.unexplained(self.versions.len() as u64),
-        );
+        let (holders, mut unexplained) = (scan.find(marks), Vec::new());
         // The working files of a build come from segments that its claim keeps in the store, where they were searched.
-        for name in &self.names {
-            let claims = must("stats", self.nodes[1].engine.stats(name).await)?.claims;
-            let is_claimed = |key: &str| {
-                claims
-                    .iter()
-                    .any(|(claim, _)| path::claim_of(path::namespace_of(key), key) == Some(*claim))
-            };
-            unexplained.retain(|key| !is_claimed(key));
+        for key in scan.unexplained(self.versions.len() as u64) {
+            let id = path::namespace_of(key);
+            let state = must("a state", newest_state(&self.nodes[1], id).await)?;
+            let state = state.filter(|state| state.life == Lifecycle::Live);
+            let claim = state.zip(path::claim_of(id, key));
+            if !claim.is_some_and(|(state, claim)| state.claims.contains_key(&claim)) {
+                unexplained.push(key);
+            }
         }
         match holders.is_empty() && unexplained.is_empty() {
             true => Ok(()),
