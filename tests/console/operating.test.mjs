@@ -8,6 +8,7 @@ import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 
 import { audit, call, click, documents, serve, settled, texts, tick, type, visit } from "./browser.mjs";
+import { startModel } from "./model.mjs";
 
 const WEB = new URL("../../src/server/http/console/web/", import.meta.url);
 const FILES = readdirSync(WEB, { recursive: true }).filter((path) => /\.(js|css|svg)$/.test(path));
@@ -87,13 +88,19 @@ test("quantiles are interpolated, and counter increases allow for resets", async
 });
 
 test("the API reference finds operations by their fields, and its examples are accepted", async (t) => {
-  const server = await serve(t);
+  const server = await serve(t, await startModel(t, "e5"));
   const page = await visit(t, server, "/docs");
   await call(server, "POST", "/v2/namespaces/scratch", { upsert_rows: [{ id: 1, title: "Moby-Dick" }] });
   await call(server, "POST", "/v2/namespaces/draft", { branch_from_namespace: "scratch" });
   for (const kind of ["snapshots", "backups"])
     await call(server, "POST", `/v1/namespaces/scratch/${kind}`, { name: "scratch" });
   await call(server, "POST", "/v1/admin/keys", { name: "scratch", role: "read", namespaces: ["scratch"] });
+  await call(server, "PUT", "/v1/aliases/live", { namespace: "tate" });
+  await call(server, "POST", "/v2/namespaces/notes", {
+    schema: { text: { type: "string", embed: "e5" } },
+    upsert_rows: [{ id: 1, text: "tall ships" }],
+  });
+  await call(server, "PUT", "/v1/namespaces/notes/embeddings/second", { source: "text", model: "e5" });
   await type(page, "Search operations and fields", "UPSERT_ROWS");
   assert.deepEqual(await texts(page, ".operation:visible > summary > code"), [
     "/v2/namespaces/{ns}",
@@ -108,16 +115,21 @@ test("the API reference finds operations by their fields, and its examples are a
     })
     .all();
   assert.ok(operations.length > 20);
+  const names = { "/aliases/": "live", "/embeddings/": "second", "/iceberg/": "default" };
   for (const operation of operations) {
     await operation.locator("summary").first().click();
     await settled(page);
+    const path = await operation.locator("summary > code").first().textContent();
+    const existingName = Object.entries(names).find(([part]) => path.includes(part))?.[1] ?? "scratch";
     for (const input of await operation.getByLabel(/^(id|name)$/).all()) {
-      await input.fill((await operation.getByLabel("id", { exact: true }).count()) ? "1" : "scratch");
+      await input.fill((await operation.getByLabel("id", { exact: true }).count()) ? "1" : existingName);
       // Reads suggest the demo's namespace, which has no such document or backup.
-      for (const ns of await operation.getByLabel("ns", { exact: true }).all()) await ns.fill("scratch");
+      for (const ns of await operation.getByLabel("ns", { exact: true }).all())
+        await ns.fill(path.includes("/embeddings/") ? "notes" : "scratch");
     }
     const name = (await operation.innerText()).includes("Creates the namespace with") ? "created" : "scratch";
     for (const input of await operation.locator("input:invalid").all()) await input.fill(name);
+    for (const input of await operation.getByLabel("model", { exact: true }).all()) await input.fill("e5");
     await click(operation, "Send");
     assert.match(await operation.locator(".notice").textContent(), /^Response 20[02]/, await operation.innerText());
   }

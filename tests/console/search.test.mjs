@@ -1,9 +1,6 @@
 // Searching the demo: words, filters, order, vectors and explanations.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer } from "node:http";
-import { json } from "node:stream/consumers";
 import { test } from "node:test";
 
 import {
@@ -23,6 +20,7 @@ import {
   type,
   visit,
 } from "./browser.mjs";
+import { startModel } from "./model.mjs";
 
 const values = (scope, name) =>
   scope
@@ -210,16 +208,7 @@ for (const [idType, id] of Object.entries(IDS)) {
 }
 
 test("search of an embedded text finds documents that have none of its words", async (t) => {
-  const provider = createServer(async (request, response) => {
-    const vectorOf = (text) => [/boat|ship/.test(text) ? 1 : 0, 0.25];
-    const data = (await json(request)).input.map((text, index) => ({ index, embedding: vectorOf(text) }));
-    response.end(JSON.stringify({ data }));
-  });
-  await once(provider.listen(0, "127.0.0.1"), "listening");
-  t.after(() => provider.close());
-  const model = { NAME: "topics", URL: `http://127.0.0.1:${provider.address().port}`, DIMS: "2" };
-  const settings = Object.entries(model).map(([key, value]) => [`ELACSYM_MODELS__0__${key}`, value]);
-  const server = await serve(t, Object.fromEntries(settings), []);
+  const server = await serve(t, await startModel(t, "topics"), []);
   await call(server, "POST", "/v2/namespaces/notes", {
     schema: { text: { type: "string", full_text_search: true, embed: "topics" } },
     upsert_rows: ["green hills", "fishing boats", "tall ships"].map((text, id) => ({ id, text })),
@@ -286,5 +275,5 @@ test("the words of JSON are searched if no text is", async (t) => {
   await page.keyboard.type("sea stor");
   await settled(page);
   assert.deepEqual(await hitIds(page), ["1", "0"]);
-  assert.deepEqual(await alerts(page), []);
+  assert.equal(await alerts(page), "");
 });
