@@ -15,6 +15,7 @@ const FILES = readdirSync(WEB, { recursive: true }).filter((path) => /\.(js|css|
 
 test("the health page follows the metrics, and draws the log, a flush and a compaction", async (t) => {
   const server = await serve(t);
+  await call(server, "POST", "/v1/namespaces/tate/flush", {});
   const page = await visit(t, server, "/console#/health");
   const tile = (name) => page.locator(".tiles li").filter({ has: page.getByRole("heading", { name, exact: true }) });
   const [row] = await documents(server, "tate");
@@ -27,10 +28,14 @@ test("the health page follows the metrics, and draws the log, a flush and a comp
     .waitFor();
   assert.match(await tile("Query latency, p99").textContent(), /Since start: [\d.,]+ ms/);
   assert.match(await tile("Queries").locator("path").getAttribute("d"), /^M/);
-  await click(page, "Flush");
+  await page.getByText("1 segment, 2,000 rows").waitFor();
+  // The page polls the metadata, and a poll that finds rows in the log has them flushed.
+  const metadata = await call(server, "GET", "/v1/namespaces/tate/metadata");
+  await page.route("**/tate/metadata", (route) => route.fulfill({ json: metadata }));
   await call(server, "POST", "/v2/namespaces/tate", { upsert_rows: [{ ...row, id: "new" }] });
   await page.locator(".log").getByText("1 row,").waitFor();
-  assert.match(String(await texts(page, ".level")), /1 segment, 2,000 rows/);
+  await click(page, "Flush");
+  await page.getByText("1 segment, 1 row,").waitFor();
   await click(page, "Compact");
   await page.getByText("1 segment, 2,001 rows").waitFor();
   await click(page, "Measure recall");
