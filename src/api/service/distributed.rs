@@ -38,7 +38,7 @@ impl Tenant {
         )
     }
 
-    /// Takes one step towards the vector indexes of all segments, as [`Engine::advance_load_index`](crate::engine::Engine::advance_load_index).
+    /// Takes one step towards the vector indexes of all segments, as [`advance_index`](crate::engine::DistributedLoads::advance_index).
     pub fn advance_load_index<'a>(
         &'a self,
         job: &'a LoadJob,
