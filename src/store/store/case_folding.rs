@@ -84,6 +84,10 @@ impl Bucket for CaseInsensitiveBucket {
         true
     }
 
+    fn keeps_versions(&self) -> bool {
+        self.inner.keeps_versions()
+    }
+
     fn kind(&self) -> StoreKind {
         self.kind
     }

@@ -113,6 +113,10 @@ impl Bucket for DatedBucket {
         self.inner.delete(key).await
     }
 
+    fn keeps_versions(&self) -> bool {
+        self.inner.keeps_versions()
+    }
+
     fn kind(&self) -> StoreKind {
         self.kind
     }

@@ -20,6 +20,8 @@ pub(super) struct Exchange {
     pub(super) is_key_refusal: bool,
     /// Whether the store says that it encrypts the object under a key of that service.
     pub(super) is_encrypted: bool,
+    /// Whether the reply names a version of the object, as only a versioned bucket does.
+    pub(super) has_version: bool,
     /// Whether a range starts at or past the end of the object.
     pub(super) is_past_end: bool,
     /// The `Date` of the reply, to the second.

@@ -413,6 +413,10 @@ impl Bucket for FaultLayer {
         self.fail_after("delete", key)
     }
 
+    fn keeps_versions(&self) -> bool {
+        self.inner.keeps_versions()
+    }
+
     fn kind(&self) -> StoreKind {
         self.inner.kind()
     }

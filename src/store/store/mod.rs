@@ -179,7 +179,8 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     ) -> Result<Vec<ListEntry>, StoreError>;
     /// Deletes an object. Succeeds if it is missing.
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
-    /// The bucket that this layer wraps; `None` for a backend. The hints, `back_off` and `may_ignore_case` forward to it.
+    /// The bucket that this layer wraps; `None` for a backend. The hints, `back_off`, `may_ignore_case` and `keeps_versions`
+    /// forward to it.
     fn inner(&self) -> Option<&dyn Bucket> {
         None
     }
@@ -208,6 +209,11 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     /// Whether keys that differ only in case may name the same object. Listings preserve the original case.
     fn may_ignore_case(&self) -> bool {
         self.inner().is_some_and(Bucket::may_ignore_case)
+    }
+    /// Whether the store keeps deleted and overwritten objects as old versions. `false` until a response to a read, write or
+    /// deletion through this value has named a version, so ask after the work. Listings name none.
+    fn keeps_versions(&self) -> bool {
+        self.inner().is_some_and(Bucket::keeps_versions)
     }
     /// The kind of backend.
     fn kind(&self) -> StoreKind;

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -60,6 +61,8 @@ pub struct ObjectBucket {
     root: String,
     kind: StoreKind,
     url: String,
+    /// Whether any response has named a version.
+    keeps_versions: AtomicBool,
 }
 
 impl ObjectBucket {
@@ -74,6 +77,7 @@ impl ObjectBucket {
             root: String::new(),
             kind: StoreKind::Memory,
             url: "memory://".to_owned(),
+            keeps_versions: AtomicBool::new(false),
         }
     }
 
@@ -88,7 +92,17 @@ impl ObjectBucket {
             root,
             kind: StoreKind::Http,
             url,
+            keeps_versions: AtomicBool::new(false),
         }
+    }
+
+    /// Runs a call of a client, and notes what its response tells about the bucket.
+    async fn send<T>(&self, call: impl Future<Output = T> + Send) -> (T, Exchange) {
+        let (outcome, exchange) = Exchange::capture(call).await;
+        if exchange.has_version {
+            self.keeps_versions.store(true, Ordering::Relaxed);
+        }
+        (outcome, exchange)
     }
 
     fn path(&self, operation: &'static str, key: &str) -> Result<Path, StoreError> {
@@ -126,8 +140,9 @@ impl ObjectBucket {
             range: range.map(GetRange::Bounded),
             ..GetOptions::default()
         };
-        let (reply, exchange) =
-            Exchange::capture(self.retrying_client.get_opts(&path, options)).await;
+        let (reply, exchange) = self
+            .send(self.retrying_client.get_opts(&path, options))
+            .await;
         let outcome = match reply {
             Ok(reply) => match reply.bytes().await {
                 // The response had started, so a failure while reading the body is not a rejection.
@@ -204,7 +219,7 @@ impl ObjectBucket {
                 (!full_prefix.is_empty()).then_some(full_prefix.as_str()),
                 options,
             );
-            let (page, exchange) = Exchange::capture(page).await;
+            let (page, exchange) = self.send(page).await;
             let page =
                 page.map_err(|error| self.to_store_error("list", prefix, &error, exchange))?;
             entries.extend(
@@ -267,7 +282,7 @@ impl Bucket for ObjectBucket {
             PutPayload::from_bytes(bytes),
             PutMode::Create.into(),
         );
-        let (outcome, exchange) = Exchange::capture(put).await;
+        let (outcome, exchange) = self.send(put).await;
         match outcome {
             Ok(_) => Ok(CreateOutcome::Created {
                 store_date: exchange.date,
@@ -292,7 +307,7 @@ impl Bucket for ObjectBucket {
         let client = self.client_with_key("put", key)?;
         let put = (client.as_ref().unwrap_or(&self.retrying_client))
             .put(&path, PutPayload::from_bytes(bytes));
-        let (outcome, exchange) = Exchange::capture(put).await;
+        let (outcome, exchange) = self.send(put).await;
         outcome.map_err(|error| self.to_store_error("put", key, &error, exchange))?;
         if client.is_some() && !exchange.is_encrypted {
             let reason = "the store ignores the request to encrypt";
@@ -348,11 +363,15 @@ impl Bucket for ObjectBucket {
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
         let path = self.path("delete", key)?;
-        let (outcome, exchange) = Exchange::capture(self.retrying_client.delete(&path)).await;
+        let (outcome, exchange) = self.send(self.retrying_client.delete(&path)).await;
         match outcome {
             Ok(()) | Err(ObjectError::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.to_store_error("delete", key, &error, exchange)),
         }
+    }
+
+    fn keeps_versions(&self) -> bool {
+        self.keeps_versions.load(Ordering::Relaxed)
     }
 
     fn kind(&self) -> StoreKind {

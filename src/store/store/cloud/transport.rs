@@ -24,6 +24,8 @@ const UPLOAD_MS_PER_MIB: u64 = 1_000;
 const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
 const KEY_WRITE_INTERVAL_MS: u64 = 1_000;
+/// The headers in which S3 and Azure name the version of an object.
+const VERSION_HEADERS: [&str; 2] = ["x-amz-version-id", "x-ms-version-id"];
 
 impl Exchange {
     /// Describes a reply; `code` is the store's error code.
@@ -48,6 +50,11 @@ impl Exchange {
             is_key_refusal: false,
             is_encrypted: header_text(headers, "x-amz-server-side-encryption")
                 .is_some_and(|method| method.starts_with("aws:kms")),
+            // S3 calls the only version `null` while versioning is off.
+            has_version: VERSION_HEADERS
+                .iter()
+                .filter_map(|name| header_text(headers, name))
+                .any(|version| !matches!(version, "" | "null")),
             // Azurite answers a range that starts at the very end with an empty 206.
             is_past_end: status == 416
                 || status == 206 && header_text(headers, "content-length") == Some("0"),
