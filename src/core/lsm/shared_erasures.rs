@@ -35,6 +35,16 @@ impl State {
         BTreeMap::from_iter(change.map(|seq| (MERGE_ERASURE.to_owned(), Some(seq.0.to_string()))))
     }
 
+    /// The change to a branch's settings before it receives documents that an erasure may have removed.
+    pub fn forget_shared_erasures(&self) -> BTreeMap<String, Option<String>> {
+        BTreeMap::from_iter((self.shared_erasure()).map(|_| (MERGE_ERASURE.to_owned(), None)))
+    }
+
+    /// Whether the documents at a position of this log, or of an unknown one, may include some that were erased since.
+    pub fn may_have_erased_since(&self, seq: Option<WalSeq>) -> bool {
+        seq.is_none_or(|seq| self.erasure_mark().is_some_and(|mark| seq < mark.seq))
+    }
+
     fn shared_erasure(&self) -> Option<WalSeq> {
         parse_setting(&self.config, MERGE_ERASURE).map(WalSeq)
     }

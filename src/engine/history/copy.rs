@@ -105,6 +105,7 @@ pub(crate) async fn copy_over(
     let claim = claim_commit
         .await?
         .ok_or_else(|| maintain::contended_error(namespace))?;
+    let is_own = capture.namespace == namespace.id();
     let restoration = async {
         let (checkpoint, copied_bytes) = copy_files(
             shared,
@@ -114,7 +115,8 @@ pub(crate) async fn copy_over(
         )
         .await?;
         let source = RestoreSource::Claim(claim);
-        let seq = maintain::restore(namespace, source, &checkpoint, erasure_limit).await?;
+        let own_seq = is_own.then_some(checkpoint.seq);
+        let seq = maintain::restore(namespace, source, &checkpoint, own_seq, erasure_limit).await?;
         Ok(CopyReport {
             seq,
             rows: checkpoint.rows(),
@@ -146,6 +148,7 @@ pub(crate) async fn restore_snapshot(
         namespace,
         RestoreSource::Snapshot(snapshot.manifest),
         &checkpoint,
+        Some(snapshot.seq),
         (!includes_erased).then_some(snapshot.seq),
     )
     .await?;

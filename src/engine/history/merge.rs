@@ -117,6 +117,10 @@ pub(crate) async fn merge(
         return Ok(report);
     }
     refuse_conflicts(request, report.n_conflicts, &report.conflicts)?;
+    if !newest_view.state.shares_erasures_of(&ours.state) {
+        // The source may be a branch itself, whose own merge would pass on the erased documents that come back.
+        maintain::commit_notes(source, State::forget_shared_erasures).await?;
+    }
     commit(source, branch, run, unfinished_head).await
 }
 

@@ -15,6 +15,7 @@ use super::holders::{change_snapshots, contended_error};
 use super::manifests::{create_manifest, delete_manifests, put_manifest};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
+use crate::lsm::notes::NoteChanges;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Checkpoint, Entry, RestoreSource, Snapshot, State};
 use crate::namespace::{HistoryBudget, Namespace, not_found, read_only, snapshot_in};
@@ -173,24 +174,39 @@ pub(crate) fn check_writable(namespace: &Namespace, state: &State) -> Result<()>
 /// Replaces all documents and the schema in one commit, and returns its position.
 ///
 /// Errors: as `check_writable` and `commit_with`; `Unavailable` if `source` no longer holds the objects; `Conflict` if documents
-/// were erased after `erasure_limit`.
+/// were erased after `erasure_limit`. `own_seq` is the position of the checkpoint, if that comes from this incarnation.
 pub(crate) async fn restore(
     namespace: &Arc<Namespace>,
     source: RestoreSource,
     checkpoint: &Checkpoint,
+    own_seq: Option<WalSeq>,
     erasure_limit: Option<WalSeq>,
 ) -> Result<WalSeq> {
-    // A later merge of a branch must tell the attributes that this takes away from dropped ones.
-    check_writable(namespace, &namespace.live_view().await?.state)?;
+    let check = |state: &State| {
+        check_writable(namespace, state)?;
+        erasure_limit.map_or(Ok(()), |seq| check_unerased(namespace, state, seq))
+    };
+    // A merge of this namespace into its source could pass on the erased documents that come back.
+    let erasure_notes = |state: &State| {
+        if state.may_have_erased_since(own_seq) {
+            state.forget_shared_erasures()
+        } else {
+            NoteChanges::new()
+        }
+    };
+    check(&namespace.live_view().await?.state)?;
     commit_notes(namespace, |state| {
-        state.notes_for_restore(source, checkpoint)
+        // A later merge of a branch must tell the attributes that this takes away from dropped ones.
+        let mut notes = state.notes_for_restore(source, checkpoint);
+        notes.extend(erasure_notes(state));
+        notes
     })
     .await?;
     let commit_result = commit_with(namespace, |state, batch| {
-        check_writable(namespace, state)?;
-        erasure_limit.map_or(Ok(()), |seq| check_unerased(namespace, state, seq))?;
+        check(state)?;
+        let is_possible = state.can_restore(source) && erasure_notes(state).is_empty();
         let checkpoint = checkpoint.clone();
-        Ok(state.can_restore(source).then_some(Entry::Restore {
+        Ok(is_possible.then_some(Entry::Restore {
             batch,
             source,
             checkpoint,
