@@ -11,6 +11,7 @@ pub mod backup;
 pub mod deletions;
 pub mod dirty;
 mod effects;
+pub mod erasure;
 pub mod frame;
 pub mod iceberg;
 mod json;

@@ -23,9 +23,12 @@ pub fn certificate(version: u32, location: &str) -> String {
 /// The advisory place of `elacsym maintain`: the last name that an unfinished sweep has begun, or the time of a finished one.
 pub const SWEEP: &str = "sweep";
 
+/// Prefix of the markers of erasures, for all names.
+pub const ERASURES: &str = "erasures/";
+
 /// Prefix of the markers of a name's erasures, which its backups outlive.
 pub fn erasure_prefix(name: &NamespaceName) -> String {
-    format!("erasures/{name}!/")
+    format!("{ERASURES}{name}!/")
 }
 
 /// The empty marker of an erasure of chosen documents at a position of an incarnation's log.

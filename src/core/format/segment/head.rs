@@ -72,6 +72,8 @@ pub(super) struct ColumnHead {
 pub struct Column {
     /// The attribute.
     pub attr: AttrId,
+    /// The name of the attribute when the segment was written.
+    pub name: Box<str>,
     /// The type when the segment was written; only `[]unknown` can have been refined since.
     pub kind: AttributeType,
     /// Rows without a value.

@@ -189,6 +189,7 @@ pub(super) fn columns(
         }
         columns.push(Column {
             attr: *attr,
+            name: field.name().as_str().into(),
             kind: column.kind,
             nulls: column.nulls,
             root,
