@@ -49,7 +49,7 @@ pub use self::{
     },
     engine::describe::{Description, LevelStats, SegmentStats, Stats},
     engine::{
-        Backup, BackupList, BackupReport, Commits, Compaction, CompactionReport, CopyReport,
+        Backup, BackupList, BackupReport, Commits, Compaction, CompactionReport, CopyReport, Doubt,
         EmbeddingStatus, ErasedNamespace, ErasureReport, ErasureWork, Estimate, Fields, Holder,
         HolderKind, Location, MergeReport, OnConflict, RecentMerges, Snapshot, StoreCost, Undo,
         UndoReport, Version, Versions, WarmProgress,

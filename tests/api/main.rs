@@ -62,6 +62,7 @@ mod ranking;
 mod recall;
 mod referee;
 mod refusing;
+mod relatives;
 mod relevance;
 mod results;
 mod rig;

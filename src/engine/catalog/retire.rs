@@ -4,6 +4,7 @@
 //! incarnation whenever it completes.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -48,12 +49,39 @@ impl Catalog {
         &self,
         name: &NamespaceName,
     ) -> Result<Option<BTreeSet<NamespaceId>>> {
-        let (bucket, retired) = (&*self.shared.bucket, self.last_retired_record(name).await?);
+        let retired = self.last_retired_record(name).await?;
         if retired == 0 {
             return Ok(None);
         }
-        let (newest, _) = name::find_newest_record(bucket, name).await?;
-        let bindings: Vec<NameBinding> = stream::iter(retired.saturating_add(1)..=newest)
+        let (newest, _) = name::find_newest_record(&*self.shared.bucket, name).await?;
+        let records = retired.saturating_add(1)..=newest;
+        let ids = self.incarnations_in(name, records).await?;
+        Ok(Some(ids.into_iter().collect()))
+    }
+
+    /// The incarnations of a name's earlier tenants. Errors: `Unavailable`, `Corrupted`.
+    pub(crate) async fn retired_incarnations(
+        &self,
+        name: &NamespaceName,
+    ) -> Result<BTreeSet<NamespaceId>> {
+        let retired = self.last_retired_record(name).await?;
+        let ids = self.incarnations_in(name, 1..=retired).await?;
+        Ok(ids.into_iter().collect())
+    }
+
+    /// All incarnations that a name has had, oldest first. Errors: `Unavailable`, `Corrupted`.
+    pub(crate) async fn incarnations(&self, name: &NamespaceName) -> Result<Vec<NamespaceId>> {
+        let (newest, _) = name::find_newest_record(&*self.shared.bucket, name).await?;
+        self.incarnations_in(name, 1..=newest).await
+    }
+
+    async fn incarnations_in(
+        &self,
+        name: &NamespaceName,
+        records: RangeInclusive<u64>,
+    ) -> Result<Vec<NamespaceId>> {
+        let bucket = &*self.shared.bucket;
+        let bindings: Vec<NameBinding> = stream::iter(records)
             .map(|record_number| name::read_binding(bucket, name, record_number, None))
             .buffered(READ_CONCURRENCY)
             .try_collect()
@@ -62,6 +90,9 @@ impl Catalog {
             NameBinding::Live { id, .. } => Some(id),
             NameBinding::Nothing { .. } => None,
         });
-        Ok(Some(ids.collect()))
+        let mut ids: Vec<NamespaceId> = ids.collect();
+        // An undelete binds the same incarnation again.
+        ids.dedup();
+        Ok(ids)
     }
 }

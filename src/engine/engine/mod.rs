@@ -48,7 +48,7 @@ pub use crate::format::iceberg::Float16Columns;
 pub use crate::history::backup::{BackupList, BackupReport, Backups};
 pub use crate::history::iceberg::{IcebergOptions, IcebergTable, UnsignedValues};
 pub use crate::history::{
-    Commits, CopyReport, Erase, ErasedNamespace, ErasureReport, History, Holder, HolderKind,
+    Commits, CopyReport, Doubt, Erase, ErasedNamespace, ErasureReport, History, Holder, HolderKind,
     Location, Merge, MergeReport, OnConflict, Reach, ReachOf, Undo, UndoReport, Version, Versions,
 };
 pub use crate::lsm::tree_build::{LoadIndexing, TaskOutput, TreeTask};

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::source::{Capture, Source, Transfer, TransferRestarts};
 use crate::boxed;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
+use crate::format::erasure::ErasureMarker;
 use crate::format::{frame, path};
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::{Checkpoint, Entry, RestoreSource, State, settings};
+use crate::lsm::{Checkpoint, Entry, RestoreSource, State, erasure, settings};
 use crate::maintain;
 use crate::namespace::{Namespace, NodeState, snapshot_in};
 use crate::types::encryption::Encryption;
@@ -64,6 +67,10 @@ pub(crate) async fn copy_to_new(
     };
     let fork = catalog.begin_fork(vacancy, None, key).await?;
     let preparation = async {
+        if let Some(origin) = source.origin_for(target) {
+            let heir = fork.id;
+            put_marker(shared, target, ErasureMarker::Restore { heir, origin }).await?;
+        }
         let (checkpoint, copied_bytes) =
             copy_files(shared, source, capture, Destination::New(target, fork.id)).await?;
         Ok((fork.begin_log(&checkpoint, None).await?, copied_bytes))
@@ -106,6 +113,7 @@ pub(crate) async fn copy_over(
         .await?
         .ok_or_else(|| maintain::contended_error(namespace))?;
     let is_own = capture.namespace == namespace.id();
+    let origin = (source.origin_for(&namespace.name)).filter(|origin| *origin != namespace.id());
     let restoration = async {
         let (checkpoint, copied_bytes) = copy_files(
             shared,
@@ -116,7 +124,11 @@ pub(crate) async fn copy_over(
         .await?;
         let source = RestoreSource::Claim(claim);
         let own_seq = is_own.then_some(checkpoint.seq);
-        let seq = maintain::restore(namespace, source, &checkpoint, own_seq, erasure_limit).await?;
+        let commit = maintain::restore(namespace, source, &checkpoint, own_seq, erasure_limit);
+        let seq = match origin {
+            Some(origin) => join_lineage(namespace, origin, commit).await?,
+            None => commit.await?,
+        };
         Ok(CopyReport {
             seq,
             rows: checkpoint.rows(),
@@ -129,6 +141,32 @@ pub(crate) async fn copy_over(
         maintain::consider_collection(namespace);
     }
     restoration
+}
+
+/// Runs the commit of a restore from another incarnation, and records the link for erasures.
+///
+/// A link lets an erasure delete documents, so it is confirmed only after the commit. Until then it only has the namespace named.
+async fn join_lineage(
+    namespace: &Namespace,
+    origin: NamespaceId,
+    commit: impl Future<Output = Result<WalSeq>>,
+) -> Result<WalSeq> {
+    let (shared, name, heir) = (&namespace.shared, &namespace.name, namespace.id());
+    let attempt = ErasureMarker::RestoreAttempt { heir, origin };
+    put_marker(shared, name, attempt).await?;
+    let seq = commit.await?;
+    if let Err(error) = put_marker(shared, name, ErasureMarker::Restore { heir, origin }).await {
+        tracing::warn!(namespace = %name, error = %error.chain(), "erasures will only name the relatives of the restored backup");
+    }
+    Ok(seq)
+}
+
+/// Stores an empty marker, unless the bucket is kept at a format level without erasures, whose policy may forbid their prefix.
+async fn put_marker(shared: &NodeState, name: &NamespaceName, marker: ErasureMarker) -> Result<()> {
+    if shared.options.format_level >= erasure::LEVEL {
+        shared.bucket.put(&marker.key(name), Bytes::new()).await?;
+    }
+    Ok(())
 }
 
 /// Replaces the documents and the schema of a namespace with those of its snapshot. Errors: `NotFound`; as `write`.

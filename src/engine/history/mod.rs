@@ -23,7 +23,9 @@ use std::sync::Arc;
 
 pub use self::copy::CopyReport;
 pub(crate) use self::copy::{copy_over, copy_to_new, restore_snapshot};
-pub use self::erase::{Erase, ErasedNamespace, ErasureReport, Holder, HolderKind, Reach, ReachOf};
+pub use self::erase::{
+    Doubt, Erase, ErasedNamespace, ErasureReport, Holder, HolderKind, Reach, ReachOf,
+};
 pub(crate) use self::erase::{check_erasure, erase};
 pub use self::handle::History;
 pub(crate) use self::merge::merge;

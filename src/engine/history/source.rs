@@ -39,8 +39,8 @@ pub(crate) enum Source {
     Own(Arc<Namespace>),
     /// A namespace in another bucket, which is only read.
     Remote(Arc<dyn Bucket>, NamespaceName),
-    /// A backup.
-    Backup(Capture),
+    /// A backup, and the name of its namespace.
+    Backup(Capture, NamespaceName),
 }
 
 /// A checkpoint without vector indexes, and the means to read its files.
@@ -84,6 +84,14 @@ pub(super) fn content_id(file: &ObjectRef) -> ContentId {
 }
 
 impl Source {
+    /// The incarnation whose lineage `target` joins by receiving these documents: that of a backup under its own name.
+    pub(super) fn origin_for(&self, target: &NamespaceName) -> Option<NamespaceId> {
+        match self {
+            Self::Backup(capture, name) if name == target => Some(capture.namespace),
+            _ => None,
+        }
+    }
+
     /// Takes a checkpoint of all writes acknowledged before this call. Errors: `NotFound`, `Unavailable`, `Corrupted`.
     #[boxed]
     pub(super) async fn capture(&self, shared: &NodeState) -> Result<Capture> {
@@ -98,7 +106,7 @@ impl Source {
                 files_in_memory: BTreeMap::new(),
             }),
             Self::Remote(bucket, name) => capture_remote(shared, bucket, name).await,
-            Self::Backup(capture) => Ok(capture.clone()),
+            Self::Backup(capture, _) => Ok(capture.clone()),
         }
     }
 }

@@ -22,7 +22,7 @@ object! {
         filters: Option<FilterExpr>,
         /// Whether to report without changing anything.
         dry_run: Option<bool>,
-        /// Whether to erase them in the related namespaces too: branches, their sources, and the branches of those.
+        /// Whether to erase them in the related namespaces too: those that branches, and restores of backups under their own name, link to it.
         erase_branches: Option<bool>,
         /// Whether to delete the snapshots that hold them.
         drop_snapshots: Option<bool>,
@@ -30,7 +30,7 @@ object! {
         drop_backups: Option<bool>,
         /// Whether to end the undelete period of related namespaces.
         drop_deleted_namespaces: Option<bool>,
-        /// The bucket of the backups, as when they were created.
+        /// The bucket in which `drop_backups` deletes, if it is not the default one. All known buckets are searched.
         destination_url: Option<String>,
     }
 }
@@ -151,11 +151,17 @@ struct HolderView<'a> {
     kind: &'static str,
     /// The namespace that it is, or belongs to.
     namespace: &'a str,
-    /// The name of a snapshot or a backup.
+    /// The name of a snapshot or a backup. A `backup` without one stands for all copies in a bucket.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<&'a str>,
     /// The rows found in it; null if that cannot be told.
     rows: Option<u64>,
+    /// The reason for which it is unverified, and the way out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+    /// The URL of a backup's bucket, if that is not the one that the request means. Only operators get it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    location: Option<&'a str>,
 }
 
 impl<'a> ErasureReceipt<'a> {
@@ -203,6 +209,8 @@ impl<'a> From<&'a Holder> for HolderView<'a> {
             namespace: holder.namespace.as_str(),
             name: holder.name.as_deref(),
             rows: holder.rows,
+            reason: holder.doubt.map(|doubt| doubt.to_string()),
+            location: holder.location.as_deref(),
         }
     }
 }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Repository;
+use super::{BackupList, Repository, is_unusable};
 use crate::error::{ErrorKind, Result};
 use crate::format::backup::{BACKUPS, Backup};
+use crate::format::erasure::ErasureMarker;
 use crate::format::path;
+use crate::lsm::erasure;
 use crate::maintain::erasure::erased_documents_error;
 use crate::store::Bucket;
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
@@ -41,6 +43,71 @@ impl Repository {
         mark(&*self.bucket, &self.namespace, id, seq).await
     }
 
+    /// Marks a backup as older than an erasure in a relative. Only with `is_writable` also in its own bucket. Errors: `Unavailable`.
+    pub(crate) async fn mark_outdated(&self, backup: &Backup, is_writable: bool) -> Result<()> {
+        let marker = ErasureMarker::OutdatedBackups {
+            origin: backup.namespace,
+            seq: backup.seq,
+        };
+        let key = marker.key(&self.namespace);
+        self.shared.bucket.put(&key, Bytes::new()).await?;
+        if is_writable && self.url.is_some() {
+            self.bucket.put(&key, Bytes::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// The URL to record, unless the bucket is the server's own or is kept at a format level without erasures.
+    fn url_to_record(&self) -> Option<&str> {
+        if self.shared.options.format_level < erasure::LEVEL {
+            return None;
+        }
+        self.url.as_deref()
+    }
+
+    /// Tells erasures that the name has backups in this bucket. Errors: `Unavailable`.
+    pub(super) async fn record_location(&self) -> Result<()> {
+        if let Some(url) = self.url_to_record() {
+            let key = ErasureMarker::location(url).key(&self.namespace);
+            let content = Bytes::from(url.to_owned());
+            self.shared.bucket.put(&key, content).await?;
+        }
+        Ok(())
+    }
+
+    /// Records this bucket if the name has backups in it and `markers` lack it, as after an earlier release. Errors: `Unavailable`.
+    pub(crate) async fn learn_location(&self, markers: &[ErasureMarker]) -> Result<()> {
+        if let Some(url) = self.url_to_record()
+            && !markers.contains(&ErasureMarker::location(url))
+            && !self.is_empty().await?
+        {
+            self.record_location().await?;
+        }
+        Ok(())
+    }
+
+    /// Forgets this bucket if the name has nothing left in it. Errors: `Unavailable`.
+    pub(super) async fn forget_empty_location(&self) -> Result<()> {
+        if let Some(url) = self.url_to_record()
+            && self.is_empty().await?
+        {
+            let key = ErasureMarker::location(url).key(&self.namespace);
+            self.shared.bucket.delete(&key).await?;
+            // A backup that has begun meanwhile may have written its marker before the deletion.
+            self.learn_location(&[]).await?;
+        }
+        Ok(())
+    }
+
+    async fn is_empty(&self) -> Result<bool> {
+        for prefix in [self.keys.manifests(), self.keys.files()] {
+            if !self.bucket.list(&prefix, None, Some(1)).await?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Checks that neither its bucket nor the server's knows of an erasure after a backup. Errors: `Conflict`, `Unavailable`.
     pub(super) async fn check_unerased(&self, name: &str, backup: &Backup) -> Result<()> {
         let prefix = path::erasure_prefix(&self.namespace);
@@ -52,7 +119,11 @@ impl Repository {
             let is_later = match path::parse_erasure(&self.namespace, &marker.key) {
                 Some((id, seq)) if id == backup.namespace => backup.seq < seq,
                 Some(_) => backup.created_at <= marker.last_modified,
-                None => false,
+                None => matches!(
+                    ErasureMarker::parse(&marker.key),
+                    Some((_, ErasureMarker::OutdatedBackups { origin, seq }))
+                        if origin == backup.namespace && backup.seq <= seq
+                ),
             };
             if is_later {
                 return Err(erased_documents_error(&format!(
@@ -111,22 +182,31 @@ impl Repository {
 
     /// The backups of another name in the same bucket.
     pub(crate) fn sibling(&self, name: &NamespaceName) -> Self {
-        Self::new(&self.shared, Arc::clone(&self.bucket), name)
+        Self {
+            url: self.url.clone(),
+            ..Self::new(&self.shared, Arc::clone(&self.bucket), name)
+        }
     }
 
     /// Names the backups that have files but no record: they are running, or have failed within the last week. Errors: `Unavailable`.
-    pub(crate) async fn unfinished(&self, finished: &[(String, Backup)]) -> Result<Vec<String>> {
-        let finished_keys = finished.iter();
-        let finished_keys: BTreeSet<String> = finished_keys
+    pub(crate) async fn unfinished(&self, list: &BackupList) -> Result<Vec<String>> {
+        let finished_keys: BTreeSet<String> = (list.backups.iter())
             .map(|(_, backup)| self.keys.manifest(backup.manifest))
             .collect();
         let mut names = Vec::new();
         for object in self.bucket.list(&self.keys.manifests(), None, None).await? {
-            if !finished_keys.contains(&object.key) {
-                let manifest = self.manifest(&object.key).await;
-                names.extend(manifest.map_or(Some(object.key), |found| Some(found?.name)));
+            if finished_keys.contains(&object.key) {
+                continue;
+            }
+            match self.manifest(&object.key).await {
+                Ok(manifest) => names.extend(manifest.map(|manifest| manifest.name)),
+                // The manifest probably belongs to one of those records, which stand for it.
+                Err(error) if is_unusable(&error) && !list.unreadable.is_empty() => {}
+                Err(error) if is_unusable(&error) => names.push(object.key),
+                Err(error) => return Err(error),
             }
         }
+        names.retain(|name| !list.unreadable.contains(name));
         Ok(names)
     }
 }

@@ -63,6 +63,8 @@ pub struct BackupList {
 pub(crate) struct Repository {
     shared: Arc<NodeState>,
     bucket: Arc<dyn Bucket>,
+    /// The URL by which the bucket was opened, unless it is the server's own.
+    url: Option<String>,
     namespace: NamespaceName,
     keys: BackupKeys,
 }
@@ -76,6 +78,7 @@ impl Repository {
         Self {
             shared: Arc::clone(shared),
             bucket,
+            url: None,
             namespace: namespace.clone(),
             keys: BackupKeys::new(namespace),
         }
@@ -90,7 +93,22 @@ impl Repository {
     ) -> Result<Self> {
         let url = url.or(shared.options.backup.url.as_deref());
         let bucket = super::open_bucket(shared, url, access).await?;
-        Ok(Self::new(shared, bucket, namespace))
+        Ok(Self {
+            url: url.map(|url| url.trim_end_matches('/').to_owned()),
+            ..Self::new(shared, bucket, namespace)
+        })
+    }
+
+    pub(crate) fn name(&self) -> &NamespaceName {
+        &self.namespace
+    }
+
+    pub(crate) fn bucket(&self) -> &dyn Bucket {
+        &*self.bucket
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        self.url.as_deref().unwrap_or_else(|| self.bucket.url())
     }
 
     /// Returns the repository that writes under the key of a namespace, if that has one. Errors: as `check_key`.
@@ -103,7 +121,10 @@ impl Repository {
             let (inner, key) = (bucket, Arc::new(key));
             bucket = Arc::new(KeyLayer { inner, key });
         }
-        Ok(Self::new(&self.shared, bucket, &self.namespace))
+        Ok(Self {
+            bucket,
+            ..self.sibling(&self.namespace)
+        })
     }
 
     /// Lists the records. Errors: `Unavailable`.
@@ -230,6 +251,7 @@ impl Repository {
         if self.object_exists(&self.keys.record(name)).await? {
             return Err(self.exists_error(name));
         }
+        self.record_location().await?;
         let mut manifests = Vec::new();
         let write_result = self
             .write_files(namespace, name, is_full, quota, &mut manifests)
@@ -307,6 +329,8 @@ impl Repository {
                 Bytes::from(record::encode(&manifest)),
             )
             .await?;
+            // Again, since a deletion that has seen no manifest removes the marker.
+            self.record_location().await?;
             // The shared files are safe if their manifest outlived the creation of this one.
             if let Some(base) = base.take()
                 && !self.object_exists(&self.keys.manifest(base)).await?
@@ -445,6 +469,8 @@ impl Repository {
             .map_err(unknown_outcome)?;
         if let Err(error) = self.discard(manifest.as_slice()).await {
             tracing::warn!(namespace = %self.namespace, error = %error.chain(), "files of a deleted backup are left to the next backup");
+        } else if let Err(error) = self.forget_empty_location().await {
+            tracing::warn!(namespace = %self.namespace, error = %error.chain(), "erasures will still search the bucket of a deleted backup");
         }
         Ok(())
     }
@@ -479,7 +505,7 @@ impl Repository {
 }
 
 /// Whether an error concerns a backup rather than access to its bucket.
-fn is_unusable(error: &Error) -> bool {
+pub(crate) fn is_unusable(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Corrupted | ErrorKind::NotFound)
         || matches!(
             error.code(),

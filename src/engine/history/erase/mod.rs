@@ -1,32 +1,39 @@
 //! Erases chosen documents: deletes them, has `maintain` remove all dead values, and accounts for the places that still hold them.
 //!
-//! Read [`erase`] first. `family.rs` finds the related namespaces, and `holders.rs` the snapshots and backups.
+//! Read [`erase`] first. `family.rs` finds the related namespaces, `survey.rs` searches them with their snapshots and backups, and
+//! `account.rs` removes or reports what it has found. Reasons: `docs/decisions/0026-erasure-ends-history.md`.
 
+mod account;
 mod family;
-mod holders;
+mod lineage;
+mod locations;
 mod report;
 mod request;
+mod search;
+mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use self::family::Relative;
-use self::holders::Subject;
-pub use self::report::{ErasedNamespace, ErasureReport, Holder, HolderKind};
+use self::account::Account;
+use self::family::{Family, Kinship};
+use self::locations::chosen_repository;
+pub use self::report::{Doubt, ErasedNamespace, ErasureReport, Holder, HolderKind};
 pub use self::request::{Erase, Reach, ReachOf};
+use self::search::{ErasedIds, Rows, is_by_id};
+use self::survey::Survey;
 use super::backup::Repository;
 use super::{COMMIT_ATTEMPTS_MAX, check_running};
 use crate::catalog::Catalog;
-use crate::error::{Code, Error, ErrorKind, Result};
-use crate::lsm::erasure;
+use crate::error::{Error, Result};
 use crate::lsm::shared_erasures::MarkLink;
 use crate::lsm::state::Lifecycle;
+use crate::lsm::{State, erasure};
 use crate::maintain::erasure::{ErasureProgress, ErasureWork, commit_mark, cut_history, run_round};
 use crate::namespace::{Namespace, View};
-use crate::rows::raw;
 use crate::types::filter::Filter;
 use crate::types::system::Cutoffs;
-use crate::types::{DocId, NamespaceId, NamespaceName, Timestamp, WalSeq};
+use crate::types::{DocId, NamespaceId, Timestamp, WalSeq};
 use crate::write::{self, Replacement};
 use crate::{filter, maintain, read};
 
@@ -44,7 +51,7 @@ pub(crate) async fn check_erasure(namespace: &Arc<Namespace>, request: &Erase) -
 async fn check_settings(namespace: &Namespace, request: &Erase) -> Result<()> {
     let (shared, url) = (&namespace.shared, request.backup_url.as_deref());
     shared.options.check_level("erasure", erasure::LEVEL)?;
-    holders::repository(shared, &namespace.name, url).await?;
+    chosen_repository(shared, &namespace.name, url).await?;
     Ok(())
 }
 
@@ -80,21 +87,27 @@ pub(crate) async fn erase(
     progress.begin("finding the documents", 1);
     check_settings(namespace, request).await?;
     let mut targets = vec![Arc::clone(namespace)];
-    if request.erases_branches {
-        let family = family::find(catalog, namespace, false).await?.into_iter();
-        let branches = family.filter(|relative| {
-            relative.life() == Lifecycle::Live
-                && relative.namespace.id() != namespace.id()
-                && (request.reach.0)(&relative.namespace.name) == Reach::Erase
-        });
-        targets.extend(branches.map(|relative| relative.namespace));
+    // A filter misses the other versions of its documents, which only their ids lead to.
+    let needs_ids = !request.dry_run && !is_by_id(&request.filter);
+    let mut first_family = None;
+    if request.erases_branches || needs_ids {
+        let family = Family::find(catalog, namespace, request, false).await?;
+        let is_target = |relative: &&Arc<Namespace>| {
+            request.erases_branches
+                && relative.id() != namespace.id()
+                && relative.view().state.life == Lifecycle::Live
+                && family.kinship(relative.id(), &relative.name) == Some(Kinship::Lineage)
+                && (request.reach.0)(&relative.name) == Reach::Erase
+        };
+        targets.extend(family.namespaces().filter(is_target).cloned());
+        first_family = Some(family);
     }
     let mut run = ErasureRun {
         catalog,
         request,
         progress,
         began_at: catalog.shared.clock.now(),
-        ids: BTreeSet::new(),
+        ids: ErasedIds::new(),
         marks: BTreeMap::new(),
         report: ErasureReport {
             dry_run: request.dry_run,
@@ -112,7 +125,17 @@ pub(crate) async fn erase(
             rows: ids.len() as u64,
             rewritten: ErasureWork::default(),
         });
-        run.ids.extend(ids);
+        run.ids.insert(target.id(), ids.into_iter().collect());
+    }
+    if let Some(family) = first_family
+        && needs_ids
+        && run.ids.values().any(|ids| !ids.is_empty())
+    {
+        // Before the deletion, after which a repetition of a request that has failed would not know the ids.
+        let survey = Survey::new(&catalog.shared, request, &family, &run.ids);
+        for finding in survey.run().await? {
+            account::record_suspicions(&catalog.shared, &finding).await?;
+        }
     }
     if !request.dry_run {
         for (position, target) in targets.iter().enumerate() {
@@ -130,8 +153,16 @@ pub(crate) async fn erase(
         }
     }
     // Only now, so that no branch, snapshot or backup that was made meanwhile is missed.
-    let family = family::find(catalog, namespace, !request.dry_run).await?;
-    run.account(&family, &targets).await?;
+    progress.begin("searching snapshots and backups", 1);
+    let family = Family::find(catalog, namespace, request, !request.dry_run).await?;
+    let survey = Survey::new(&catalog.shared, request, &family, &run.ids);
+    let account = Account {
+        catalog,
+        request,
+        family: &family,
+        erased: &run.ids,
+    };
+    account.settle(survey.run().await?, &mut run.report).await?;
     if !request.dry_run {
         run.remove_files(&family, &targets).await?;
     }
@@ -144,8 +175,7 @@ struct ErasureRun<'a> {
     request: &'a Erase,
     progress: &'a ErasureProgress,
     began_at: Timestamp,
-    /// The ids of the documents, in all namespaces.
-    ids: BTreeSet<DocId>,
+    ids: ErasedIds,
     /// The marks that it has left in each namespace.
     marks: BTreeMap<NamespaceId, Vec<MarkLink>>,
     report: ErasureReport,
@@ -180,7 +210,8 @@ impl ErasureRun<'_> {
                     break;
                 }
                 n_deleted += ids.len() as u64;
-                self.ids.extend(ids.iter().cloned());
+                let erased_ids = self.ids.entry(namespace.id()).or_default();
+                erased_ids.extend(ids.iter().cloned());
                 self.progress.advance();
             }
             let mark = commit_mark(namespace, self.began_at).await?;
@@ -192,32 +223,27 @@ impl ErasureRun<'_> {
 
     /// Tells later merges which branches were erased with their sources.
     async fn note_in_branches(&self, targets: &[Arc<Namespace>]) -> Result<()> {
+        let ids: BTreeSet<DocId> = self.ids.values().flatten().cloned().collect();
         for target in targets {
             let source = (target.view().state.parent.as_ref()).map(|parent| parent.namespace);
             let Some(marks) = source.and_then(|source| self.marks.get(&source)) else {
                 continue;
             };
-            // The branch may have changed one of the documents so that the filter misses it.
+            // The branch may have changed one of the documents so that the filter misses it. Its merge then needs `include_erased`.
             let view = target.live_view().await?;
-            match find_documents(target, &view, &self.ids_filter()).await {
-                Ok(ids) if ids.is_empty() => {
-                    maintain::commit_notes(target, |state| state.note_shared_erasures(marks))
-                        .await?;
-                }
-                Err(error) if error.kind() != ErrorKind::InvalidRequest => return Err(error),
-                // It has some, or too many to list, or ids of another type. Without the note, its merge needs `include_erased`.
-                _ => {}
+            if (Rows::of_view(target, &view).find(&ids, None).await?).is_empty() {
+                let notes = |state: &State| {
+                    if state.reset_at == view.state.reset_at {
+                        state.note_shared_erasures(marks)
+                    } else {
+                        // A restore has replaced the documents that were searched.
+                        BTreeMap::new()
+                    }
+                };
+                maintain::commit_notes(target, notes).await?;
             }
         }
         Ok(())
-    }
-
-    fn ids_filter(&self) -> Filter {
-        Filter::In {
-            attribute: "id".to_owned(),
-            values: self.ids.iter().map(raw::of_id).collect(),
-            negated: false,
-        }
     }
 
     /// Tells later restores about an erasure: those on this bucket, and those elsewhere that read the same backups.
@@ -227,156 +253,18 @@ impl ErasureRun<'_> {
         own_repository.mark_erasure(namespace.id(), seq).await?;
         let url = self.request.backup_url.as_deref();
         if (url.is_some() || shared.options.backup.url.is_some())
-            && let Some(repository) = holders::repository(shared, name, url).await?
+            && let Some(repository) = chosen_repository(shared, name, url).await?
         {
             repository.mark_erasure(namespace.id(), seq).await?;
         }
         Ok(())
     }
 
-    /// Finds the holders in a family, and removes those that the options name.
-    async fn account(&mut self, family: &[Relative], targets: &[Arc<Namespace>]) -> Result<()> {
-        let request = self.request;
-        let subject = Subject {
-            request: request.filter.clone(),
-            ids: self.ids_filter(),
-        };
-        self.progress
-            .begin("searching snapshots and backups", family.len());
-        let mut searched_names = BTreeSet::new();
-        for relative in family {
-            let (namespace, name) = (&relative.namespace, &relative.namespace.name);
-            let reach = (request.reach.0)(name);
-            let is_target = targets.iter().any(|target| target.id() == namespace.id());
-            if reach == Reach::Hidden {
-                self.report.n_hidden += u64::from(relative.life() != Lifecycle::Reaped);
-                continue;
-            }
-            let may_drop = reach == Reach::Erase && request.drops_deleted_namespaces;
-            match relative.life() {
-                Lifecycle::Live => self.account_live(namespace, is_target, &subject).await?,
-                Lifecycle::Dropped => {
-                    let is_dropped = may_drop
-                        && (request.dry_run || self.catalog.erase_dropped(namespace).await?);
-                    let holder = whole_namespace(HolderKind::DeletedNamespace, name, None);
-                    self.add_holder(holder, is_dropped);
-                }
-                // Its documents are given up, so `remove_files` needs no option to finish it.
-                Lifecycle::Reaped => {}
-            }
-            if searched_names.insert(name) {
-                let is_erased = targets.iter().any(|target| target.name == *name)
-                    || may_drop && relative.life() != Lifecycle::Live;
-                self.account_backups(name, is_erased, &subject).await?;
-            }
-            self.progress.advance();
-        }
-        self.account_former_relatives(family, &targets[0].name, &subject)
-            .await
-    }
-
-    async fn account_former_relatives(
-        &mut self,
-        family: &[Relative],
-        own_name: &NamespaceName,
-        subject: &Subject,
-    ) -> Result<()> {
-        let url = self.request.backup_url.as_deref();
-        let Some(repository) = holders::repository(&self.catalog.shared, own_name, url).await?
-        else {
-            return Ok(());
-        };
-        for name in family::former_names(self.catalog, own_name, family, &repository).await? {
-            match (self.request.reach.0)(&name) {
-                Reach::Hidden => self.report.n_hidden += 1,
-                reach => {
-                    let is_erased = reach == Reach::Erase && self.request.drops_deleted_namespaces;
-                    self.account_backups(&name, is_erased, subject).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    async fn account_live(
-        &mut self,
-        namespace: &Arc<Namespace>,
-        is_target: bool,
-        subject: &Subject,
-    ) -> Result<()> {
-        if !is_target {
-            // Even without such a document now, its history may have one.
-            let view = namespace.live_view().await?;
-            let rows = match filter::bind(&subject.request, &view.schema) {
-                Ok(bound) => {
-                    Some(read::count_matching(namespace, &view, &bound, maintain::on_read).await?)
-                }
-                Err(_) => None,
-            };
-            self.add_holder(
-                whole_namespace(HolderKind::Branch, &namespace.name, rows),
-                false,
-            );
-        }
-        for holder in holders::snapshots(namespace, subject).await? {
-            let is_dropped = is_target && self.request.drops_snapshots && holder.rows.is_some();
-            if let Some(label) = holder
-                .name
-                .as_ref()
-                .filter(|_| is_dropped && !self.request.dry_run)
-            {
-                ignore(
-                    Code::SnapshotNotFound,
-                    maintain::delete_snapshot(namespace, label).await,
-                )?;
-            }
-            self.add_holder(holder, is_dropped);
-        }
-        Ok(())
-    }
-
-    async fn account_backups(
-        &mut self,
-        name: &NamespaceName,
-        is_erased: bool,
-        subject: &Subject,
-    ) -> Result<()> {
-        let url = self.request.backup_url.as_deref();
-        let Some(repository) = holders::repository(&self.catalog.shared, name, url).await? else {
-            return Ok(());
-        };
-        let may_drop = is_erased && self.request.drops_backups;
-        for holder in holders::backups(self.catalog, &repository, name, subject).await? {
-            let label = holder.name.as_deref().unwrap_or_default();
-            let is_dropped =
-                may_drop && (holder.rows.is_some() || repository.has_lost_manifest(label).await?);
-            if is_dropped && !self.request.dry_run {
-                ignore(Code::BackupNotFound, repository.erase(label).await)?;
-            }
-            self.add_holder(holder, is_dropped);
-        }
-        if is_erased && !self.request.dry_run {
-            // A deletion only logs a failure to remove its files.
-            repository.sweep().await?;
-        }
-        Ok(())
-    }
-
-    fn add_holder(&mut self, holder: Holder, is_dropped: bool) {
-        match is_dropped {
-            true => self.report.dropped.push(holder),
-            false => self.report.remaining.push(holder),
-        }
-    }
-
     /// Deletes the files that nothing holds any more. Branches go first, since they release those of their sources.
-    async fn remove_files(
-        &mut self,
-        family: &[Relative],
-        targets: &[Arc<Namespace>],
-    ) -> Result<()> {
-        self.progress.begin("deleting files", family.len());
-        for Relative { namespace, .. } in family {
+    async fn remove_files(&mut self, family: &Family, targets: &[Arc<Namespace>]) -> Result<()> {
+        self.progress
+            .begin("deleting files", family.namespaces().count());
+        for namespace in family.namespaces() {
             let position = targets
                 .iter()
                 .position(|target| target.id() == namespace.id());
@@ -389,23 +277,4 @@ impl ErasureRun<'_> {
         }
         self.catalog.shared.clear_caches().await
     }
-}
-
-fn whole_namespace(kind: HolderKind, name: &NamespaceName, rows: Option<u64>) -> Holder {
-    Holder {
-        kind,
-        namespace: name.clone(),
-        name: None,
-        rows,
-    }
-}
-
-fn ignore(code: Code, outcome: Result<()>) -> Result<()> {
-    outcome.or_else(|error| {
-        if error.code() == code {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
 }

@@ -40,7 +40,7 @@ pub struct Erase {
     pub filter: Filter,
     /// Whether to report only.
     pub dry_run: bool,
-    /// Whether to erase them in the related namespaces too: branches, their sources, and the branches of those.
+    /// Whether to erase them in the related namespaces too: those that branches, and restores of backups under their own name, link to it.
     pub erases_branches: bool,
     /// Whether to delete the snapshots that hold them.
     pub drops_snapshots: bool,
@@ -48,8 +48,12 @@ pub struct Erase {
     pub drops_backups: bool,
     /// Whether to end the undelete period of related namespaces.
     pub drops_deleted_namespaces: bool,
-    /// The bucket of the backups, unless it is the default one.
+    /// The bucket in which to delete backups, unless it is the default one. The other buckets are only searched.
     pub backup_url: Option<String>,
+    /// The alias by which the request has named the namespace. Earlier namespaces of that name count as those of its own.
+    pub alias: Option<NamespaceName>,
+    /// Whether the report may tell the URLs of other buckets with backups.
+    pub reports_locations: bool,
     /// The name of the API key that asks for it.
     pub author: Option<Arc<str>>,
     /// The rights of that key.
@@ -67,6 +71,8 @@ impl Erase {
             drops_backups: false,
             drops_deleted_namespaces: false,
             backup_url: None,
+            alias: None,
+            reports_locations: true,
             author: None,
             reach: ReachOf::default(),
         }
