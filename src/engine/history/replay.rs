@@ -20,6 +20,9 @@ use crate::write::{MODEL_AUTHOR, Selection};
 /// Retained manifests tried as the start of a replay: the oldest may be collected at any moment.
 const START_MANIFESTS_MAX: usize = 3;
 
+/// Times that the start points are listed, when truncations overtake them all.
+pub(super) const START_LISTINGS_MAX: u32 = 4;
+
 /// The name of an API key; `None` if the server had no keys.
 pub(super) type AuthorKey = Option<Arc<str>>;
 
@@ -350,6 +353,21 @@ pub(super) async fn start_points(
 /// Whether a replay that failed may succeed from a later start.
 pub(super) fn is_too_early(error: &Error) -> bool {
     error.code() == Code::StateNotRetained || is_missing(error)
+}
+
+/// Returns the newest view if the log has moved on since `listed_view`, so that other start points may replace those that have failed.
+///
+/// The cut of an erasure releases many manifests at once. A request with a `since_point` has no other start. Errors: as `live_view`.
+pub(super) async fn view_with_later_starts(
+    namespace: &Arc<Namespace>,
+    since_point: Option<&Point>,
+    listed_view: &View,
+) -> Result<Option<Arc<View>>> {
+    if since_point.is_some() {
+        return Ok(None);
+    }
+    let newest_view = namespace.live_view().await?;
+    Ok((newest_view.seq > listed_view.seq).then_some(newest_view))
 }
 
 fn spans_restore(seq: WalSeq) -> Error {

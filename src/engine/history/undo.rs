@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::fold::{Fold, PastUndo};
 use super::reader::PastReader;
 use super::receipts::void_receipts;
-use super::replay::{self, Replay, Step, is_too_early};
+use super::replay::{self, Replay, START_LISTINGS_MAX, Step, is_too_early};
 use super::survey::UndoScope;
 use super::{
     COMMIT_ATTEMPTS_MAX, COMMIT_BYTES_MAX, Commits, check_running, commit_cost_bytes,
@@ -62,6 +62,13 @@ pub struct UndoReport {
     pub commits: Commits,
 }
 
+/// The outcome of trying the start points of one view.
+enum UndoAttempt {
+    Done(UndoReport),
+    /// None is retained any more, and no document was written.
+    StartsLost(Error),
+}
+
 /// An undo of the documents in a scope.
 struct UndoRun<'a> {
     namespace: &'a Arc<Namespace>,
@@ -80,9 +87,9 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
             "the undo selects nothing: expected `key`, `since` or both",
         ));
     }
-    let newest_view = namespace.live_view().await?;
+    let mut newest_view = namespace.live_view().await?;
     maintain::check_writable(namespace, &newest_view.state)?;
-    let until_seq = match &request.until {
+    let mut until_seq = match &request.until {
         Some(until_point) => namespace
             .position_of(until_point, &newest_view)
             .await?
@@ -92,8 +99,33 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
     };
     let _memory = reserve_memory(namespace).await?;
     let mut failure = maintain::contended_error(namespace);
-    let start_points =
-        replay::start_points(namespace, request.since.as_ref(), &newest_view).await?;
+    for _ in 0..START_LISTINGS_MAX {
+        match undo_from_earliest_start(namespace, request, until_seq, &newest_view).await? {
+            UndoAttempt::Done(report) => return Ok(report),
+            UndoAttempt::StartsLost(error) => failure = error,
+        }
+        match replay::view_with_later_starts(namespace, request.since.as_ref(), &newest_view)
+            .await?
+        {
+            Some(later_view) => newest_view = later_view,
+            None => break,
+        }
+        if request.until.is_none() {
+            until_seq = newest_view.seq;
+        }
+    }
+    Err(failure)
+}
+
+/// Tries the start points of a view, earliest first.
+async fn undo_from_earliest_start(
+    namespace: &Arc<Namespace>,
+    request: &Undo,
+    until_seq: WalSeq,
+    newest_view: &Arc<View>,
+) -> Result<UndoAttempt> {
+    let mut failure = maintain::contended_error(namespace);
+    let start_points = replay::start_points(namespace, request.since.as_ref(), newest_view).await?;
     for (n_lost, start) in start_points.into_iter().enumerate() {
         let mut report = UndoReport {
             until: until_seq,
@@ -101,7 +133,7 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
             ..UndoReport::default()
         };
         let attempt = async {
-            let start = namespace.view_of(&start, Arc::clone(&newest_view)).await?;
+            let start = namespace.view_of(&start, Arc::clone(newest_view)).await?;
             report.since = start.seq;
             if until_seq < start.seq {
                 return Err(Error::invalid(format!(
@@ -112,20 +144,20 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
             undo_after(namespace, request, &start, &mut report).await
         };
         let Err(error) = attempt.await else {
-            return Ok(UndoReport {
+            return Ok(UndoAttempt::Done(UndoReport {
                 seq: namespace.view().seq,
                 ..report
-            });
+            }));
         };
         let may_retry = is_too_early(&error) && report.commits.count == 0;
         failure = report
             .commits
             .annotate_error(namespace.explain_past_read(error, report.since).await);
         if !may_retry {
-            break;
+            return Err(failure);
         }
     }
-    Err(failure)
+    Ok(UndoAttempt::StartsLost(failure))
 }
 
 /// Takes back the selected writes after `start`.

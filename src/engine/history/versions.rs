@@ -54,23 +54,29 @@ pub(crate) async fn versions(
     since_point: Option<&Point>,
     limit: usize,
 ) -> Result<Versions> {
-    let newest_view = namespace.live_view().await?;
+    let mut newest_view = namespace.live_view().await?;
     let id = raw::lenient_id(newest_view.schema.id_kind, id)?;
     let mut failure = maintain::contended_error(namespace);
-    for start in replay::start_points(namespace, since_point, &newest_view).await? {
-        let start = match namespace.view_of(&start, Arc::clone(&newest_view)).await {
-            Ok(start) => start,
-            Err(error) if is_too_early(&error) => {
-                failure = error;
-                continue;
+    for _ in 0..replay::START_LISTINGS_MAX {
+        for start in replay::start_points(namespace, since_point, &newest_view).await? {
+            let start = match namespace.view_of(&start, Arc::clone(&newest_view)).await {
+                Ok(start) => start,
+                Err(error) if is_too_early(&error) => {
+                    failure = error;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            match read(namespace, &id, &start, &newest_view, limit).await {
+                Err(error) if is_too_early(&error) => {
+                    failure = namespace.explain_past_read(error, start.seq).await
+                }
+                versions => return versions,
             }
-            Err(error) => return Err(error),
-        };
-        match read(namespace, &id, &start, &newest_view, limit).await {
-            Err(error) if is_too_early(&error) => {
-                failure = namespace.explain_past_read(error, start.seq).await
-            }
-            versions => return versions,
+        }
+        match replay::view_with_later_starts(namespace, since_point, &newest_view).await? {
+            Some(later_view) => newest_view = later_view,
+            None => break,
         }
     }
     Err(failure)
