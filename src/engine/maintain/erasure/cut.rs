@@ -33,7 +33,7 @@ pub(crate) async fn cut_history(
     let Some(round) = erasure.and_then(|erasure| erasure.round) else {
         return Ok(());
     };
-    truncate_before(namespace, round, rewritten).await?;
+    truncate_before(namespace, round).await?;
     let shared = &namespace.shared;
     if shared.bucket.kind() == StoreKind::Http {
         erase_slots_below(shared, namespace.id(), round.next_block).await?;
@@ -45,17 +45,18 @@ pub(crate) async fn cut_history(
         let report = collect(namespace, false).await?;
         rewritten.deleted_files += report.objects;
         if report.objects + report.released == 0 {
-            return Ok(());
+            break;
         }
     }
+    // A past state is replayed from a manifest, and the first that stays comes some entries after the seal.
+    let state = Arc::clone(&namespace.view().state);
+    let retained_seqs = namespace.retained_seqs(&state).await?;
+    rewritten.history_seq = retained_seqs.first().copied().unwrap_or(state.seq);
+    Ok(())
 }
 
 /// Truncates the log up to a round's seal, and deletes the earlier manifests.
-async fn truncate_before(
-    namespace: &Arc<Namespace>,
-    round: Round,
-    rewritten: &mut ErasureWork,
-) -> Result<()> {
+async fn truncate_before(namespace: &Arc<Namespace>, round: Round) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
         let state = Arc::clone(&namespace.live_view().await?.state);
         let manifests = list_manifests(namespace).await?;
@@ -73,7 +74,6 @@ async fn truncate_before(
         // A truncation needs two manifests after the seal.
         put_manifest(namespace, &namespace.view().state).await;
         truncate_log(namespace, 1).await?;
-        rewritten.history_seq = namespace.view().state.history_seq();
     }
     Err(contended_error(namespace))
 }
