@@ -11,6 +11,7 @@ pub mod chain;
 pub mod checkpoint;
 pub mod entry;
 pub mod erasure;
+pub mod erasure_notes;
 pub mod erasure_rules;
 mod id_index;
 pub mod indexing;

@@ -34,6 +34,12 @@ pub(super) const MERGE_LOST: &str = "merge.lost.";
 pub(super) const EMBEDDED_FROM: &str = "embedded_from.";
 /// The prefix of the key of the reason for which a backfill waits. The name of its attribute follows.
 pub(super) const BACKFILL_ERROR: &str = "backfill_error.";
+/// The prefix of the keys that erasure keeps. They are no settings.
+const ERASURE_KEY_PREFIX: &str = "erasure.";
+/// The key of the last [`Announcement`](super::erasure_notes::Announcement).
+pub(super) const ERASURE_ANNOUNCED: &str = "erasure.announced";
+/// The key of the last deletion that the vector indexes were trained to forget, outside a round.
+pub(super) const ERASURE_RETRAINED: &str = "erasure.retrained";
 /// The key of the name of the customer's encryption key.
 const ENCRYPTION_KEY: &str = "encryption.key";
 /// The prefix of the keys of its context. The name of a pair follows.
@@ -103,8 +109,9 @@ pub fn required_level(config: &BTreeMap<String, String>) -> u16 {
 /// The settings that a branch, copy or backup inherits: all but the pinning, which costs servers memory.
 pub fn inherited(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut fork_config = config.clone();
+    let note_prefixes = [MERGE_KEY_PREFIX, BACKFILL_ERROR, ERASURE_KEY_PREFIX];
     fork_config.retain(|key, _| {
-        key != PINNING && !key.starts_with(MERGE_KEY_PREFIX) && !key.starts_with(BACKFILL_ERROR)
+        key != PINNING && !note_prefixes.iter().any(|prefix| key.starts_with(prefix))
     });
     fork_config
 }
