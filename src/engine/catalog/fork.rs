@@ -22,6 +22,7 @@ use crate::format::record::{self, Genesis, NameRecord};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Checkpoint, Entry, Parent, Snapshot, State, checkpoint, settings};
 use crate::maintain;
+use crate::maintain::erasure::{VectorIndexes, rewrite_before_checkpoint};
 use crate::manifest::{self, pins};
 use crate::namespace::{Log, Namespace, admit_creation, not_found, snapshot_in};
 use crate::store::{Ownership, create_once};
@@ -117,6 +118,11 @@ impl Catalog {
         source: &Arc<Namespace>,
         snapshot: Option<&str>,
     ) -> Result<Arc<State>> {
+        if snapshot.is_none() && self.shared.options.erasure_deadline.is_some() {
+            // A name that is taken must not cost a rewrite.
+            self.vacancy(target).await?;
+            rewrite_before_checkpoint(source, VectorIndexes::Kept).await?;
+        }
         for _ in 0..PIN_ATTEMPTS_MAX {
             let (vacancy, point) =
                 future::join(self.vacancy(target), branch_point(source, snapshot)).await;

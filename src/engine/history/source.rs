@@ -18,6 +18,7 @@ use crate::format::{corrupt, deletions, frame, path};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{BitmapLocation, Checkpoint, Deletions, SegmentId};
 use crate::maintain;
+use crate::maintain::erasure::{VectorIndexes, rewrite_before_checkpoint};
 use crate::namespace::{
     EngineOptions, Namespace, NodeState, World, is_missing, not_found, open_log,
 };
@@ -96,15 +97,16 @@ impl Source {
     #[boxed]
     pub(super) async fn capture(&self, shared: &NodeState) -> Result<Capture> {
         match self {
-            Self::Own(namespace) => Ok(Capture {
-                namespace: namespace.id(),
-                checkpoint: maintain::checkpoint(namespace)
-                    .await?
-                    .0
-                    .without_vector_indexes(),
-                bucket: Arc::clone(&shared.bucket),
-                files_in_memory: BTreeMap::new(),
-            }),
+            Self::Own(namespace) => {
+                rewrite_before_checkpoint(namespace, VectorIndexes::Omitted).await?;
+                let (checkpoint, _) = maintain::checkpoint(namespace).await?;
+                Ok(Capture {
+                    namespace: namespace.id(),
+                    checkpoint: checkpoint.without_vector_indexes(),
+                    bucket: Arc::clone(&shared.bucket),
+                    files_in_memory: BTreeMap::new(),
+                })
+            }
             Self::Remote(bucket, name) => capture_remote(shared, bucket, name).await,
             Self::Backup(capture, _) => Ok(capture.clone()),
         }

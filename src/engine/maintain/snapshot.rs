@@ -9,7 +9,7 @@ use futures::stream::{self, StreamExt};
 
 use super::collect::consider_collection;
 use super::commit::{commit_notes, commit_with};
-use super::erasure::check_unerased;
+use super::erasure::{VectorIndexes, check_unerased, rewrite_before_checkpoint};
 use super::flush::flush;
 use super::holders::{change_snapshots, contended_error};
 use super::manifests::{create_manifest, delete_manifests, put_manifest};
@@ -70,6 +70,11 @@ pub(crate) async fn create_snapshot(
             check_vacancy(namespace, state, name)
         }
     };
+    if namespace.shared.options.erasure_deadline.is_some() {
+        // A name that is taken must not cost a rewrite.
+        check_name(&namespace.live_view().await?.state)?;
+        rewrite_before_checkpoint(namespace, VectorIndexes::Kept).await?;
+    }
     for _ in 0..SNAPSHOT_ATTEMPTS_MAX {
         let (checkpoint, flushed_state) = checkpoint(namespace).await?;
         check_name(&flushed_state)?;

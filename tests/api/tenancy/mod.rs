@@ -7,6 +7,7 @@ mod claims;
 mod commands;
 mod connections;
 mod creation;
+mod deadline;
 mod erasure;
 mod gauges;
 mod history;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use elacsym_engine::engine::{EngineOptions, Merge, OnConflict, Undo, UnsignedValues};
 use elacsym_engine::lsm::erasure_rules::Deadline;
-use elacsym_engine::query::request::{AsOf, Include, Point, Query, RankBy};
+use elacsym_engine::query::request::{AsOf, Include, Point, Query, QueryRequest, RankBy};
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::StoreKind;
 use elacsym_engine::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
@@ -40,6 +40,8 @@ pub(super) struct Cluster {
     pub(super) names: Vec<NamespaceName>,
     /// The document of each upsert.
     pub(super) versions: Vec<u64>,
+    /// Under a deadline, the documents that the existing backups were made of, as text.
+    pub(super) backed_up_text: String,
     n_labels: u64,
     /// Whether `main` was deleted and written anew. It is then no relative of the branches that it had.
     pub(super) has_reused_name: bool,
@@ -77,6 +79,7 @@ impl Cluster {
             nodes: Vec::new(),
             names: vec![name("main")],
             versions: Vec::new(),
+            backed_up_text: String::new(),
             n_labels: 0,
             has_reused_name: false,
         };
@@ -193,11 +196,25 @@ impl Cluster {
         node: &Node,
         name: &NamespaceName,
     ) -> Verdict<BTreeMap<u64, String>> {
+        self.read_at(node, name, None).await
+    }
+
+    /// Like `read`, at a point in the past.
+    pub(super) async fn read_at(
+        &self,
+        node: &Node,
+        name: &NamespaceName,
+        as_of: Option<Point>,
+    ) -> Verdict<BTreeMap<u64, String>> {
         let query = Query {
             include: Include::Everything,
             ..Query::new(RankBy::Id, 100)
         };
-        let mut response = must("query", node.engine.query(name, &query.into()).await)?;
+        let request = QueryRequest {
+            as_of,
+            ..query.into()
+        };
+        let mut response = must("query", node.engine.query(name, &request).await)?;
         let rows = response.found.remove(0).into_rows().into_iter();
         let rows = rows.map(|row| format!("{:?} {:?}", row.id, row.attributes));
         let number = |row: &str| (0..DOCUMENTS).find(|n| row.contains(&Mark::Id(*n).text()));
@@ -255,10 +272,13 @@ impl Cluster {
                 "snapshot",
                 history.create_snapshot(own_name, label).await.map(drop),
             )?,
-            14 => must(
-                "backup",
-                backups.create(own_name, label, None, false).await.map(drop),
-            )?,
+            14 => {
+                must("backup", backups.create(own_name, label, None, false).await)?;
+                if self.deadline.is_some() {
+                    let documents = self.read(&node, own_name).await?;
+                    self.backed_up_text += &format!("{documents:?}");
+                }
+            }
             15 if self.names.len() < NAMESPACES_MAX => {
                 must(
                     "branch",

@@ -13,8 +13,10 @@ use std::sync::Arc;
 use elacsym_engine::engine::{Erase, ErasureReport, Holder, HolderKind};
 use elacsym_engine::error::Code;
 use elacsym_engine::format::path;
+use elacsym_engine::lsm::checkpoint::MERGE_BASE;
 use elacsym_engine::lsm::erasure_rules::Deadline;
 use elacsym_engine::lsm::state::Lifecycle;
+use elacsym_engine::query::request::Point;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::types::NamespaceName;
 use elacsym_engine::types::document::RawValue;
@@ -43,7 +45,10 @@ pub(crate) const REQUEST_EVENTS: [&str; 13] = [
     "restore refused",
     "vector index replaced",
 ];
-pub(crate) const DEADLINE_EVENTS: [&str; 5] = [
+pub(crate) const DEADLINE_EVENTS: [&str; 8] = [
+    "snapshot kept",
+    "merge base kept",
+    "backup kept",
     "marks found before",
     "marks in an index file before",
     "marks in a vector index before",
@@ -343,9 +348,12 @@ impl Cluster {
         for _ in 0..2 {
             self.make_history(self.world.choose(|random| random.between(3, 30)))
                 .await?;
-            self.remove_checkpoints().await?;
+            if self.world.choose(|random| random.below(3) == 0) {
+                self.remove_checkpoints().await?;
+                self.backed_up_text.clear();
+            }
             let contents = self.read_all().await?;
-            let live_text = format!("{contents:?}");
+            let live_text = format!("{contents:?} {}", self.read_checkpoints().await?);
             let mut marks = self.marks_of(&(0..DOCUMENTS).collect());
             marks.retain(|mark| !live_text.contains(&mark.text()));
             self.count_marks(&marks);
@@ -369,6 +377,29 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Returns the documents of all snapshots and backups as text. They may keep these values, and no others.
+    async fn read_checkpoints(&self) -> Verdict<String> {
+        let node = &self.nodes[1];
+        let mut text = self.backed_up_text.clone();
+        if !text.is_empty() {
+            self.world.count("backup kept");
+        }
+        for name in &self.names {
+            // A pass deletes the base of a merge whose source is gone, which would otherwise race with the reads below.
+            must("collect", node.engine.admin().collect(name, false).await)?;
+            for (label, _) in must("snapshots", node.engine.history().snapshots(name).await)? {
+                if label == MERGE_BASE {
+                    self.world.count("merge base kept");
+                } else {
+                    self.world.count("snapshot kept");
+                }
+                let snapshot = Some(Point::Snapshot(label.into()));
+                text += &format!("{:?}", self.read_at(node, name, snapshot).await?);
+            }
+        }
+        Ok(text)
     }
 
     /// Deletes the snapshots and backups, which keep values on purpose.

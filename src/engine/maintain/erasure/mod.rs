@@ -20,7 +20,7 @@ use crate::types::lock::Mutex;
 use crate::types::{Timestamp, WalSeq};
 
 pub(crate) use self::cut::cut_history;
-pub(crate) use self::rewrite::run_round;
+pub(crate) use self::rewrite::{VectorIndexes, rewrite_before_checkpoint, run_round};
 
 /// The files that an erasure has replaced or removed in one namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

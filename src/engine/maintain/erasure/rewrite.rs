@@ -10,9 +10,9 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::erasure::ErasureStep;
 use crate::lsm::{Segment, SegmentId, State, VectorIndex};
 use crate::maintain::claims::{abort_claim, expired_compaction_claims};
-use crate::maintain::commit::commit_with;
+use crate::maintain::commit::{commit_notes, commit_with};
 use crate::maintain::compact::merge_once;
-use crate::maintain::flush::flush_through;
+use crate::maintain::flush::{flush, flush_through};
 use crate::maintain::holders::contended_error;
 use crate::maintain::vector_index::{drop_index, retrain};
 use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, CompactionScope, Namespace, not_found};
@@ -29,6 +29,15 @@ const ATTEMPTS_MAX: u32 = 8;
 /// Attempts at one segment, which builds of other servers may claim first.
 const SEGMENT_ATTEMPTS_MAX: u32 = 64;
 
+/// The fate of the vector indexes in a checkpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum VectorIndexes {
+    /// A snapshot or a branch shares them.
+    Kept,
+    /// A backup or a copy leaves them out.
+    Omitted,
+}
+
 /// Runs a round, after which no live file holds a value that was deleted or replaced before this call.
 ///
 /// Errors: as `compact`. A failure loses no documents, and the next round repeats what is left. Cancel safe when run on its own task.
@@ -40,9 +49,7 @@ pub(crate) async fn run_round(
 ) -> Result<()> {
     for _ in 0..ATTEMPTS_MAX {
         let began_at = namespace.shared.clock.now();
-        if namespace.live_view().await?.state.erasure.is_none() {
-            commit_step(namespace, ErasureStep::Begin).await?;
-        }
+        begin_record(namespace).await?;
         progress.begin("flushing", 1);
         flush_through(namespace, namespace.view().seq).await?;
         let flushed = Arc::clone(&namespace.view().state);
@@ -65,13 +72,54 @@ pub(crate) async fn run_round(
     Err(contended_error(namespace))
 }
 
+/// Under a deadline, removes from the live files all values that were deleted or replaced before this call. Ends no history.
+///
+/// A snapshot, a backup, a branch or a copy takes whole files, which no round of this namespace reaches afterwards. Errors and cancel
+/// safety: as `run_round`.
+#[boxed]
+pub(crate) async fn rewrite_before_checkpoint(
+    namespace: &Arc<Namespace>,
+    vector_indexes: VectorIndexes,
+) -> Result<()> {
+    if namespace.shared.options.erasure_deadline.is_none() {
+        return Ok(());
+    }
+    begin_record(namespace).await?;
+    flush(namespace).await?;
+    let flushed = Arc::clone(&namespace.view().state);
+    let progress = ErasureProgress::default();
+    let mut rewritten = ErasureWork::default();
+    match vector_indexes {
+        VectorIndexes::Kept => {
+            rewrite_files(namespace, &flushed, &progress, &mut rewritten).await?;
+            // A seal would record as much, but frequent snapshots would then put off the cut for ever.
+            commit_notes(namespace, |_| flushed.notes_of_retraining()).await
+        }
+        VectorIndexes::Omitted => {
+            if stale_segments(namespace, &flushed).await?.is_empty() {
+                return Ok(());
+            }
+            let _no_build = namespace.vector_builder.run_lock.lock().await;
+            rewrite_segments(namespace, &flushed, &progress, &mut rewritten).await
+        }
+    }
+}
+
+/// Begins the record of erasures if there is none. From then on, new segments share no centroids.
+async fn begin_record(namespace: &Arc<Namespace>) -> Result<()> {
+    if namespace.live_view().await?.state.erasure.is_none() {
+        commit_step(namespace, ErasureStep::Begin).await?;
+    }
+    Ok(())
+}
+
 async fn rewrite_files(
     namespace: &Arc<Namespace>,
     flushed: &State,
     progress: &ErasureProgress,
     rewritten: &mut ErasureWork,
 ) -> Result<()> {
-    let has_deletions = (flushed.erasure).is_none_or(|erasure| erasure.has_new_deletions());
+    let has_deletions = flushed.has_deletions_since_retraining();
     if !has_deletions
         && !(flushed.vector_indexes().iter()).any(|index| has_lost_attribute(index, flushed))
         && stale_segments(namespace, flushed).await?.is_empty()
@@ -80,6 +128,17 @@ async fn rewrite_files(
     }
     // A build on this node would hold segments that are to be rewritten.
     let _no_build = namespace.vector_builder.run_lock.lock().await;
+    rewrite_segments(namespace, flushed, progress, rewritten).await?;
+    replace_vector_indexes(namespace, has_deletions, progress, rewritten).await
+}
+
+/// Rewrites the stale segments. The caller holds the lock of this node's builds of vector indexes.
+async fn rewrite_segments(
+    namespace: &Arc<Namespace>,
+    flushed: &State,
+    progress: &ErasureProgress,
+    rewritten: &mut ErasureWork,
+) -> Result<()> {
     // The outputs of earlier merges still have the rows.
     let state = await_claims(namespace, flushed.seq).await?;
     let segments = stale_segments(namespace, &state).await?;
@@ -89,7 +148,7 @@ async fn rewrite_files(
         rewritten.segments.push(segment.parquet.path.clone());
         progress.advance();
     }
-    replace_vector_indexes(namespace, has_deletions, progress, rewritten).await
+    Ok(())
 }
 
 fn has_lost_attribute(index: &VectorIndex, state: &State) -> bool {
