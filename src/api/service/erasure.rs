@@ -6,7 +6,10 @@ use super::Call;
 use super::action::Action;
 use super::caller::Caller;
 use super::tenant::Tenant;
-use crate::engine::{Erase, ErasureProgress, Operation, Reach, ReachOf, Report};
+use crate::access::Directory;
+use crate::engine::{
+    Engine, Erase, ErasureProgress, ErasureReport, Operation, Reach, ReachOf, Report,
+};
 use crate::error::Result;
 use crate::format::access::{AccessChange, ErasureRecord, Role};
 use crate::types::NamespaceName;
@@ -36,16 +39,14 @@ impl Tenant {
             let work_progress = Arc::clone(&progress);
             let operation = self.begin(|engine, name| async move {
                 if !request.dry_run {
-                    caller.record_erasure(&name, None).await?;
+                    caller.record_erasure("begin_erasure", &name, None).await?;
                 }
                 let report = engine
                     .history()
                     .erase(&name, &request, &work_progress)
                     .await?;
-                for namespace in report.namespaces.iter().filter(|_| !request.dry_run) {
-                    caller
-                        .record_erasure(&namespace.name, Some(namespace.rows))
-                        .await?;
+                if !request.dry_run {
+                    caller.announce_erasure(&engine, &report).await?;
                 }
                 Ok(Report::Erasure(report))
             })?;
@@ -67,9 +68,34 @@ impl Caller {
         }))
     }
 
-    /// Records the start of an erasure, or with `rows` its end, at which the other servers empty their caches.
-    async fn record_erasure(&self, name: &NamespaceName, rows: Option<u64>) -> Result<()> {
-        let action = rows.map_or("begin_erasure", |_| "erase");
+    /// Records the end of an erasure in each of its namespaces. Unless it was idle there, all servers then empty their caches.
+    async fn announce_erasure(&self, engine: &Engine, report: &ErasureReport) -> Result<()> {
+        for erased in &report.namespaces {
+            let rows = (!erased.rewritten.is_idle).then_some(erased.rows);
+            self.record_erasure(ErasureRecord::END_ACTION, &erased.name, rows)
+                .await?;
+        }
+        let access_seq = self.service().tenancy().log.read(Directory::erasure_seq);
+        let admin = engine.admin();
+        for erased in &report.namespaces {
+            // The erasure is complete. Without the note, the next one only empties the caches again.
+            if let Err(error) = admin
+                .note_announcement(&erased.name, &erased.rewritten, access_seq)
+                .await
+            {
+                tracing::warn!(namespace = %erased.name, error = %error.chain(), "end of an erasure was not noted in its namespace");
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends an entry to the audit log. One with `rows` makes all servers empty their caches.
+    async fn record_erasure(
+        &self,
+        action: &str,
+        name: &NamespaceName,
+        rows: Option<u64>,
+    ) -> Result<()> {
         let namespace = name.to_string();
         let change = AccessChange::Erasure(ErasureRecord { namespace, rows });
         let log = &self.service().tenancy().log;

@@ -187,8 +187,13 @@ impl AliasRecord {
 pub struct ErasureRecord {
     /// The name of the namespace.
     pub namespace: String,
-    /// The number of documents that were erased; `None` in the entry that precedes the work.
+    /// The number of documents that were erased; `None` before the work, and after work that has removed nothing.
     pub rows: Option<u64>,
+}
+
+impl ErasureRecord {
+    /// The action of the entry that follows the work.
+    pub const END_ACTION: &str = "erase";
 }
 
 /// A change to the keys, tenants or aliases, or an erasure.
@@ -207,7 +212,7 @@ pub enum AccessChange {
     PutAlias(AliasRecord),
     /// Removes the alias of this name.
     RemoveAlias(String),
-    /// Records the start or the end of an erasure. At its end, every server empties its caches.
+    /// Records the start or the end of an erasure. If it has `rows`, every server empties its caches.
     Erasure(ErasureRecord),
 }
 

@@ -36,7 +36,7 @@ impl Jobs {
         };
         let clearings = async {
             loop {
-                let outcome = shared.clear_caches_if_due(0).await;
+                let outcome = self.catalog.clear_caches_if_due(0).await;
                 outcome.unwrap_or_else(|error| self.report_erasure_failure(None, &error));
                 sleep_ms(interval_ms / 8 + 1).await;
             }

@@ -4,6 +4,7 @@
 //! Read `registry.rs` first, then `name.rs` and `lifecycle.rs`.
 
 mod charge;
+mod clearing;
 mod fork;
 mod lifecycle;
 pub(crate) mod name;

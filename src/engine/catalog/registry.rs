@@ -154,14 +154,18 @@ impl Catalog {
     /// Closes fully flushed namespaces unused for `idle_ms` and returns their count.
     pub(crate) fn close_idle(&self, idle_ms: u64) -> u64 {
         let now = self.shared.clock.monotonic_ms();
+        self.close_unused(|namespace| {
+            namespace.waits_since_ms().is_none()
+                && now.saturating_sub(namespace.used_at_ms()) >= idle_ms
+        })
+    }
+
+    /// Closes the namespaces that are due and that no request or job uses, and returns their count.
+    pub(super) fn close_unused(&self, is_due: impl Fn(&Namespace) -> bool) -> u64 {
         let mut open = self.open.write();
         let n_open_before = open.len();
         // A handle that only the registry holds is unused, and the lock keeps it so.
-        open.retain(|_, namespace| {
-            Arc::strong_count(namespace) > 1
-                || namespace.waits_since_ms().is_some()
-                || now.saturating_sub(namespace.used_at_ms()) < idle_ms
-        });
+        open.retain(|_, namespace| Arc::strong_count(namespace) > 1 || !is_due(namespace));
         let n_closed = n_open_before - open.len();
         let metrics = &self.shared.metrics;
         metrics.namespace.open_namespaces.sub(n_closed as i64);

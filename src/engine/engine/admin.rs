@@ -8,6 +8,7 @@ use crate::catalog::Catalog;
 use crate::catalog::ReapReport;
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
+use crate::maintain::erasure::{ErasureWork, note_announcement};
 use crate::maintain::{self, GcReport};
 use crate::namespace::NodeState;
 use crate::namespace::not_found;
@@ -64,7 +65,23 @@ impl Admin {
     /// Empties the caches if they predate the erasure with this number, or are as old as its deadline allows. Errors: `Unavailable`.
     #[boxed]
     pub async fn clear_caches_if_due(&self, last_erasure: u64) -> Result<()> {
-        self.shared.clear_caches_if_due(last_erasure).await
+        self.catalog.clear_caches_if_due(last_erasure).await
+    }
+
+    /// Notes that entry `access_seq` of the access log has told all servers to empty their caches after an erasure, so that the next
+    /// erasure need not, unless the namespace changes. Errors: `NotFound`, `Unavailable`.
+    #[boxed]
+    pub async fn note_announcement(
+        &self,
+        name: &NamespaceName,
+        work: &ErasureWork,
+        access_seq: u64,
+    ) -> Result<()> {
+        let note = |namespace| {
+            let work = work.clone();
+            async move { note_announcement(&namespace, &work, access_seq).await }
+        };
+        self.catalog.with_namespace(name, note).await
     }
 
     /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.

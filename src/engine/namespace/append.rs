@@ -6,6 +6,7 @@ use futures::FutureExt;
 
 use super::due::DueAfterCommit;
 use super::guard::LogGuard;
+use super::handle::Namespace;
 use super::log::Log;
 use crate::boxed;
 use crate::error::{Error, ErrorKind, Result};
@@ -50,7 +51,7 @@ impl LogGuard<'_> {
             self.catch_up().await?;
             return Ok((AppendAttempt::Again, due_work));
         }
-        if self.await_turn().await? {
+        if self.catch_up_after_clearing().await? || self.await_turn().await? {
             return Ok((AppendAttempt::Again, due_work));
         }
         // Other entries add no rows, so a hint for them would only cost a visit.
@@ -59,6 +60,7 @@ impl LogGuard<'_> {
         let mut log = self.take().await?;
         let began_us = namespace.shared.clock.monotonic_us();
         let (from_seq, anchor) = (log.state.seq.next(), log.state.anchor());
+        let slot = log.state.next_slot();
         let append_status = namespace
             .wal
             .append(&log.state, &mut body, &mut log.proof)
@@ -108,7 +110,9 @@ impl LogGuard<'_> {
             }
             Ok(AppendStatus::Reopen) => {
                 namespace.shared.metrics.wal.anchor_failures_total.inc();
-                self.reopen_and_find_batch(batch, from_seq).await?
+                let attempt = self.reopen_and_find_batch(batch, from_seq).await;
+                erase_if_truncated(namespace, slot).boxed().await;
+                attempt?
             }
             Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
                 if batch.is_some() {
@@ -125,6 +129,16 @@ impl LogGuard<'_> {
             namespace.shared.publish_dirty_notes().await;
         }
         Ok((attempt, due_work))
+    }
+
+    /// Catches up if the node has emptied its caches since it last did, since an entry that comes from a stale tail may hold erased
+    /// documents. Returns whether the state has changed.
+    async fn catch_up_after_clearing(&mut self) -> Result<bool> {
+        if !self.namespace.predates_clearing() {
+            return Ok(false);
+        }
+        let seq = self.get().await?.state.seq;
+        Ok(self.catch_up().boxed().await?.view.seq != seq)
     }
 
     /// Catches up after a lost slot. The loss proves the batch absent only if the log was not truncated: a void slot in a
@@ -245,6 +259,20 @@ impl LogGuard<'_> {
                 "the log was truncated during a commit and no longer records its outcome",
             )),
         }
+    }
+}
+
+/// Empties a slot that this node has just created, if it lies in the truncated part of a log under erasure.
+///
+/// The node had not heard of the erasure, so the slot may hold erased documents. After a failure, garbage collection deletes it.
+async fn erase_if_truncated(namespace: &Namespace, slot: SlotName) {
+    let state = Arc::clone(&namespace.view().state);
+    let is_truncated = slot.block < state.floor || state.life == Lifecycle::Reaped;
+    if is_truncated
+        && state.erasure.is_some()
+        && let Err(error) = namespace.wal.erase_slot(slot).await
+    {
+        tracing::warn!(namespace = %namespace.name, %slot, error = %error.chain(), "slot in the truncated log was not erased");
     }
 }
 

@@ -34,20 +34,21 @@ impl Namespace {
     /// Returns a view that satisfies `consistency`.
     pub(crate) async fn view_at(self: &Arc<Self>, consistency: Consistency) -> Result<Arc<View>> {
         self.check_key().await?;
+        let may_use_cached_view = !self.predates_clearing();
         match consistency {
             Consistency::Strong => self.current_view().await,
             Consistency::Eventual {
                 max_staleness_seconds,
             } => {
                 let allowed_ms = max_staleness_seconds.saturating_mul(1_000);
-                if self.staleness_ms() <= allowed_ms {
+                if may_use_cached_view && self.staleness_ms() <= allowed_ms {
                     return Ok(self.view());
                 }
                 self.current_view().await
             }
             Consistency::PostgresLsn(lsn) => {
                 let view = self.view();
-                if lsn.check_applied(&view.state.positions).is_ok() {
+                if may_use_cached_view && lsn.check_applied(&view.state.positions).is_ok() {
                     return Ok(view);
                 }
                 let view = self.current_view().await?;
@@ -56,7 +57,7 @@ impl Namespace {
             }
             Consistency::Session { min_seq } => {
                 let view = self.view();
-                if view.seq >= min_seq {
+                if may_use_cached_view && view.seq >= min_seq {
                     return Ok(view);
                 }
                 let view = self.current_view().await?;

@@ -20,9 +20,10 @@ use super::view::View;
 use crate::ThreadSafe;
 use crate::fleet::Balance;
 use crate::lsm::State;
+use crate::lsm::erasure_notes::Announcement;
 use crate::telemetry::Links;
 use crate::types::lock::Mutex;
-use crate::types::{NamespaceId, NamespaceName, SlotName};
+use crate::types::{NamespaceId, NamespaceName, SlotName, WalSeq};
 use crate::wal::Wal;
 
 /// An open namespace.
@@ -51,6 +52,8 @@ pub(crate) struct Namespace {
     pub(crate) vector_builder: VectorBuilder,
     pub(crate) compactor: Compactor,
     pub(crate) collector: Collector,
+    /// The last mark of an erasure by this node, and the announcement that was current before it. `None` if there was none.
+    pub(crate) idle_mark: Mutex<Option<(WalSeq, Announcement)>>,
     pub(crate) dirty: DirtyTracker,
     pub(super) activity: Activity,
     /// Spans of commits, for their flush.
@@ -97,6 +100,7 @@ impl Namespace {
             vector_builder: VectorBuilder::default(),
             compactor: Compactor::default(),
             collector: Collector::default(),
+            idle_mark: Mutex::default(),
             dirty: DirtyTracker::default(),
             activity: Activity::default(),
             commit_spans: Links::default(),
@@ -144,6 +148,12 @@ impl Namespace {
     pub(crate) fn staleness_ms(&self) -> u64 {
         let now = self.shared.clock.monotonic_ms();
         now.saturating_sub(self.proven_at_ms.load(Ordering::Acquire))
+    }
+
+    /// Whether the view was last proven current before the node emptied its caches, and so may show erased documents.
+    pub(super) fn predates_clearing(&self) -> bool {
+        let proven_at_ms = self.proven_at_ms.load(Ordering::Acquire);
+        self.shared.has_cleared_since(proven_at_ms)
     }
 
     /// Records that the view was current at a moment after `began_ms`.

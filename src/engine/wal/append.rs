@@ -6,7 +6,7 @@ use crate::format::{path, wal as codec};
 use crate::lsm::{Anchor, Append, AppendEvent, AppendStep, Link, SlotHeader, State};
 use crate::runtime::{FailPoint, failpoint};
 use crate::store::{Attempts, CreateOutcome, GetOutcome, StoreError};
-use crate::types::Nonce;
+use crate::types::{Nonce, SlotName};
 
 /// The outcome of an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,6 +107,12 @@ impl Wal {
         }
     }
 
+    /// Empties a slot that the log has been truncated past. The key stays occupied, as the grace period needs. Errors: `Unavailable`.
+    pub async fn erase_slot(&self, slot: SlotName) -> Result<()> {
+        let key = path::slot(self.id, slot);
+        Ok(self.bucket.put(&key, codec::erased_slot().into()).await?)
+    }
+
     /// The link for the slot after `state`. Once started, a hash chain is always continued.
     fn link_after(&self, state: &State) -> Option<Link> {
         (self.is_linking || state.slot_hash.is_some()).then_some(Link {
@@ -154,11 +160,7 @@ impl Wal {
         Ok(is_anchored && !failpoint::forces(FailPoint::ReopenLog))
     }
 
-    async fn read_nonce(
-        &self,
-        slot: crate::types::SlotName,
-        last_failure: &mut Option<String>,
-    ) -> AppendEvent {
+    async fn read_nonce(&self, slot: SlotName, last_failure: &mut Option<String>) -> AppendEvent {
         let key = path::slot(self.id, slot);
         let header = 0..codec::HEADER_BYTES as u64;
         let stored_header = match self.bucket.get_range(&key, header).await {

@@ -4,6 +4,7 @@ mod admin;
 mod aliases;
 mod browsers;
 mod claims;
+mod clearing;
 mod commands;
 mod connections;
 mod creation;

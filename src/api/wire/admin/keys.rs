@@ -7,7 +7,9 @@ use super::aliases::AliasView;
 use super::tenants::{TenantView, TierName, unix_seconds};
 use crate::access::{KeySpec, NewKey, parse_role};
 use crate::error::Result;
-use crate::format::access::{AccessChange, AccessEntry, AliasRecord, ApiKey, NamespaceLimit};
+use crate::format::access::{
+    AccessChange, AccessEntry, AliasRecord, ApiKey, ErasureRecord, NamespaceLimit,
+};
 use crate::runtime::Meter;
 use crate::tenancy::KeyQuotas;
 use crate::types::quota::NAMESPACE_LIMIT_MAX;
@@ -264,7 +266,8 @@ impl From<(u64, AccessEntry)> for AuditEntry {
                 (name, None, None)
             }
             AccessChange::Erasure(erasure) => {
-                rows_erased = erasure.rows;
+                let has_ended = entry.action == ErasureRecord::END_ACTION;
+                rows_erased = has_ended.then_some(erasure.rows.unwrap_or(0));
                 (erasure.namespace, None, None)
             }
             AccessChange::RemoveKey(name)

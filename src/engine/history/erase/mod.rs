@@ -275,6 +275,10 @@ impl ErasureRun<'_> {
             }
             self.progress.advance();
         }
-        self.catalog.shared.clear_caches().await
+        let works = (self.report.namespaces.iter_mut()).map(|erased| &mut erased.rewritten);
+        let relatives = family.namespaces();
+        self.catalog
+            .clear_caches_after_erasure(targets.iter().zip(works).collect(), relatives.collect())
+            .await
     }
 }

@@ -1,8 +1,10 @@
 //! Erasure: removes deleted and replaced values from a namespace's segments, indexes, log and manifests.
 //!
-//! Owns: the rounds (`rewrite.rs`) and their cuts (`cut.rs`). Must not know: which documents to erase, branches, backups. Every step
-//! can be repeated, and the log records which are done. Reasons: `docs/decisions/0026-erasure-ends-history.md`.
+//! Owns: the rounds (`rewrite.rs`), their cuts (`cut.rs`), and whether caches must be emptied (`announcement.rs`). Must not know: which
+//! documents to erase, branches, backups. Every step can be repeated, and the log records which are done.
+//! Reasons: `docs/decisions/0026-erasure-ends-history.md`.
 
+mod announcement;
 mod cut;
 mod rewrite;
 
@@ -19,6 +21,7 @@ use crate::namespace::{Namespace, not_found};
 use crate::types::lock::Mutex;
 use crate::types::{Timestamp, WalSeq};
 
+pub(crate) use self::announcement::{earlier_announcement, family_hash, note_announcement};
 pub(crate) use self::cut::cut_history;
 pub(crate) use self::rewrite::{VectorIndexes, rewrite_before_checkpoint, run_round};
 
@@ -31,8 +34,14 @@ pub struct ErasureWork {
     pub vector_indexes: Vec<String>,
     /// The files of segments, indexes and Iceberg snapshots that were deleted.
     pub deleted_files: u64,
-    /// The position before which the log and the history are gone.
+    /// The earliest position that can still be read. The log and the history before it are gone.
     pub history_seq: WalSeq,
+    /// The position up to which deleted and replaced values have left.
+    pub covered_seq: WalSeq,
+    /// Whether nothing can have left since the servers last emptied their caches for this namespace, so that they need not again.
+    pub is_idle: bool,
+    /// The hash of the related namespaces at the end, by which the next erasure notices that one has left.
+    pub family_hash: u64,
 }
 
 /// A step of an erasure, and how far it has come.
@@ -95,11 +104,15 @@ async fn commit_step(namespace: &Arc<Namespace>, step: ErasureStep) -> Result<Wa
 /// Marks an erasure of chosen documents in a live namespace. Errors: as `commit_step`.
 pub(crate) async fn commit_mark(namespace: &Arc<Namespace>, at: Timestamp) -> Result<MarkLink> {
     let (previous, step) = (Mutex::new(None), ErasureStep::Mark { at });
+    let announcement = Mutex::new(None);
     let seq = commit_with(namespace, |state, _| {
+        *announcement.lock() = state.current_announcement();
         *previous.lock() = state.erasure_mark().map(|mark| mark.seq);
         Ok((state.life == Lifecycle::Live).then_some(Entry::Erase { step }))
     });
     let seq = seq.await?.ok_or_else(|| not_found(&namespace.name))?;
+    // The mark itself counts as a change, which makes the repetition of a failed erasure empty the caches.
+    *namespace.idle_mark.lock() = Some(seq).zip(announcement.into_inner());
     let previous = previous.into_inner();
     Ok(MarkLink { previous, seq })
 }

@@ -65,6 +65,7 @@ pub(crate) async fn run_round(
             _ => Err(not_found(&namespace.name)),
         });
         if let Some(sealed_seq) = seal.await? {
+            rewritten.covered_seq = flushed.flushed_seq;
             // The history that stays begins with the manifest of this flush.
             return flush_through(namespace, sealed_seq).await;
         }

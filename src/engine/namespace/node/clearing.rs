@@ -1,20 +1,27 @@
 //! Empties a node's caches, which may hold values that erasure has removed from the bucket.
+//!
+//! Callers go through the catalog, which also replaces the tails of the open namespaces.
+
+use std::sync::atomic::Ordering;
 
 use super::NodeState;
 use crate::error::Result;
 use crate::store::cache::ClearStamp;
 
 impl NodeState {
-    /// Empties the caches if they predate the erasure with this number, or are as old as the deadline allows. Errors: `Unavailable`.
-    pub(crate) async fn clear_caches_if_due(&self, last_erasure: u64) -> Result<()> {
+    /// Empties the caches if they predate the erasure with this number, or are as old as the deadline allows.
+    ///
+    /// Returns whether it did. Errors: `Unavailable`.
+    pub(crate) async fn clear_caches_if_due(&self, last_erasure: u64) -> Result<bool> {
         let mut stamp = self.cache_stamp.lock().await;
         let age_ms = self.clock.now().0.abs_diff(stamp.at_ms);
         let deadline = self.options.erasure_deadline;
         let is_old = deadline.is_some_and(|deadline| age_ms >= deadline.cache_age_ms());
-        if is_old || last_erasure > stamp.erasure {
+        let is_due = is_old || last_erasure > stamp.erasure;
+        if is_due {
             *stamp = self.clear(last_erasure.max(stamp.erasure)).await?;
         }
-        Ok(())
+        Ok(is_due)
     }
 
     /// Empties the caches. Errors: `Unavailable`.
@@ -24,9 +31,17 @@ impl NodeState {
         Ok(())
     }
 
+    /// Whether the caches were emptied at this monotonic time or later.
+    pub(crate) fn has_cleared_since(&self, monotonic_ms: u64) -> bool {
+        monotonic_ms < self.cleared_before_ms.load(Ordering::Acquire)
+    }
+
     async fn clear(&self, erasure: u64) -> Result<ClearStamp> {
         let at_ms = self.clock.now().0;
+        let next_ms = self.clock.monotonic_ms().saturating_add(1);
+        self.cleared_before_ms.store(next_ms, Ordering::Release);
         self.past_views.expire(u64::MAX);
+        self.store_health.memory_indexes.release_unused();
         self.query_state.results.clear();
         let stamp = ClearStamp { at_ms, erasure };
         self.cache.clear(stamp).await.map(|()| stamp)

@@ -16,6 +16,7 @@ mod warm;
 mod warm_plan;
 mod writable;
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -116,6 +117,8 @@ pub(crate) struct NodeState {
     pub(crate) cache: Arc<BlockCache>,
     /// The last clearing of the caches. Locked while one runs.
     cache_stamp: AsyncMutex<ClearStamp>,
+    /// The monotonic millisecond after the one in which the last clearing began; 0 before the first.
+    cleared_before_ms: AtomicU64,
     /// Triggered when the node drains. No background work starts after that.
     pub(crate) shutdown: Shutdown,
     pub(crate) query_state: QueryState,
@@ -229,6 +232,7 @@ impl NodeState {
                 warmup_passes: WarmupPasses::default(),
             },
             cache_stamp: AsyncMutex::new(cache.disk_stamp()),
+            cleared_before_ms: AtomicU64::new(0),
             cache: Arc::new(cache),
             keys,
             shutdown: Shutdown::new(),
