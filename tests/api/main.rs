@@ -22,6 +22,7 @@ mod backups;
 mod branches;
 mod bulk;
 mod changes;
+mod clouds;
 mod cold;
 mod cold_index;
 mod commands;
@@ -66,6 +67,7 @@ mod relatives;
 mod relevance;
 mod results;
 mod rig;
+mod s3_mock;
 mod search;
 #[path = "../harness/skip.rs"]
 mod skip;

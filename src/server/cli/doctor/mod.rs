@@ -13,7 +13,7 @@ use crate::config::Settings;
 use crate::db::{Parts, preflight};
 use crate::error::Result;
 use crate::http::Tls;
-use crate::store;
+use crate::store::{self, Bucket, Provider};
 use crate::vector::kernel;
 
 /// Runs the checks and prints the results. Errors: the first failure.
@@ -28,6 +28,7 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
         preflight::check_file_system(&node_parts, &settings.storage)?;
         preflight::check_conformance(&node_parts).await?;
         println!("store laws: all kept");
+        report_retention(&*node_parts.bucket);
         if let Some(report) = store::open::sweep(&settings.storage.url).await? {
             println!(
                 "unfinished files of crashed writers: {} removed ({} bytes), {} younger than an hour kept",
@@ -39,6 +40,33 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
         }
         Ok(())
     })
+}
+
+/// Prints whether the store keeps deleted objects, as far as its responses so far tell.
+fn report_retention(bucket: &dyn Bucket) {
+    let Some(provider) = bucket.provider() else {
+        return;
+    };
+    if bucket.keeps_versions() {
+        println!(
+            "versioning: on; deleted and erased data stays, and is billed, until a lifecycle rule expires noncurrent versions"
+        );
+    } else if provider == Provider::Google {
+        println!(
+            "versioning: unknown; this store's responses do not tell, so check the bucket's settings"
+        );
+    } else {
+        println!("versioning: not seen");
+    }
+    match provider {
+        Provider::S3 => {}
+        Provider::Google => println!(
+            "soft delete: unknown; by default a bucket keeps deleted and erased data for seven days, and bills it"
+        ),
+        Provider::Azure => println!(
+            "soft delete: unknown; if the account has it on, deleted and erased data stays for its retention period, and is billed"
+        ),
+    }
 }
 
 /// The hosts and origins that the server accepts, with the settings that add more.

@@ -3,7 +3,7 @@
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::redaction::Redaction;
-use super::{namespaces, objects};
+use super::{namespaces, objects, report_retention};
 use crate::cli::startup;
 use crate::config::Settings;
 use crate::db::{Parts, preflight};
@@ -72,6 +72,7 @@ async fn run_checks(settings: &Settings, node_parts: &Parts) -> Result<()> {
     preflight::check_file_system(node_parts, &settings.storage)?;
     preflight::check_conformance(node_parts).await?;
     println!("store laws: all kept");
+    report_retention(&*node_parts.bucket);
     objects::race_creates(node_parts).await?;
     objects::measure_latencies(node_parts).await?;
     namespaces::race_writers(settings, node_parts).await?;

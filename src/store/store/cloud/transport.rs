@@ -50,11 +50,7 @@ impl Exchange {
             is_key_refusal: false,
             is_encrypted: header_text(headers, "x-amz-server-side-encryption")
                 .is_some_and(|method| method.starts_with("aws:kms")),
-            // S3 calls the only version `null` while versioning is off.
-            has_version: VERSION_HEADERS
-                .iter()
-                .filter_map(|name| header_text(headers, name))
-                .any(|version| !matches!(version, "" | "null")),
+            has_version: false,
             // Azurite answers a range that starts at the very end with an empty 206.
             is_past_end: status == 416
                 || status == 206 && header_text(headers, "content-length") == Some("0"),
@@ -73,6 +69,19 @@ impl Exchange {
 pub(crate) fn parse_date(text: &str) -> Option<Timestamp> {
     let time = chrono::DateTime::parse_from_rfc2822(text).ok()?;
     Some(Timestamp(time.timestamp_millis()))
+}
+
+/// Whether a response from `host` names a version that the store keeps.
+pub(crate) fn names_version(host: &str, headers: &HeaderMap) -> bool {
+    // R2 has no versioning, yet names a version for each write.
+    if host.ends_with(".r2.cloudflarestorage.com") {
+        return false;
+    }
+    // S3 calls the only version `null` while versioning is off.
+    VERSION_HEADERS
+        .iter()
+        .filter_map(|name| header_text(headers, name))
+        .any(|version| !matches!(version, "" | "null"))
 }
 
 fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -170,6 +179,7 @@ impl HttpService for Transport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         Span::current().inject(request.headers_mut());
         let method = request.method().clone();
+        let uri = request.uri().clone();
         let response = self.send(request).await.inspect_err(|error| {
             let is_sent = error.kind() != HttpErrorKind::Connect;
             Exchange {
@@ -179,8 +189,11 @@ impl HttpService for Transport {
             .record();
         })?;
         let status = response.status().as_u16();
+        let has_version = names_version(uri.host().unwrap_or_default(), response.headers());
         if status < 400 {
-            Exchange::from_response(&method, status, response.headers(), "").record();
+            let mut exchange = Exchange::from_response(&method, status, response.headers(), "");
+            exchange.has_version = has_version;
+            exchange.record();
             return Ok(response);
         }
         let (head, body) = response.into_parts();
@@ -191,6 +204,7 @@ impl HttpService for Transport {
         let error_body = String::from_utf8_lossy(&error_body.to_bytes()).into_owned();
         let code = error_code(&head.headers, &error_body).unwrap_or_default();
         let mut exchange = Exchange::from_response(&method, status, &head.headers, code);
+        exchange.has_version = has_version;
         exchange.is_key_refusal = is_key_refusal(status, code, &error_body);
         exchange.record();
         if exchange.is_key_refusal {

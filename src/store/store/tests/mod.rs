@@ -19,6 +19,8 @@ mod opening;
 #[cfg(feature = "cloud")]
 mod providers;
 mod resolving;
+#[cfg(feature = "cloud")]
+mod responses;
 
 /// A counter as an RNG: unique and deterministic.
 #[derive(Debug, Default)]

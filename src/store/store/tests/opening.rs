@@ -212,7 +212,7 @@ async fn http_get_of_a_missing_object_returns_the_store_date() {
 }
 
 /// A bucket without retries whose server returns the same error to five requests.
-async fn failing_s3(status: u16, headers: &str, page: &str) -> Arc<dyn Bucket> {
+pub(super) async fn failing_s3(status: u16, headers: &str, page: &str) -> Arc<dyn Bucket> {
     let reply = format!(
         "HTTP/1.1 {status} X\r\n{headers}Connection: close\r\nContent-Length: {}\r\n\r\n{page}",
         page.len()

@@ -1,0 +1,70 @@
+//! The rules of cloud stores, on a mock of S3.
+
+use std::process::{Command, Output};
+
+use elacsym::store::open;
+use serde_json::json;
+
+use crate::rig::Rig;
+use crate::s3_mock::S3Mock;
+
+/// Runs a command on the bucket `data` of the mock, with no other variables than these.
+async fn run(mock: &S3Mock, variables: &[(&str, &str)], words: &str) -> Output {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
+    command
+        .args(words.split(' '))
+        .current_dir(folder.path())
+        .env_clear()
+        .envs([
+            ("ELACSYM_STORAGE__URL", "s3://data"),
+            ("ELACSYM_STORAGE__ENDPOINT", mock.endpoint.as_str()),
+            ("ELACSYM_STORAGE__ALLOW_HTTP", "true"),
+            ("ELACSYM_STORAGE__INSTANCE_METADATA", "false"),
+            ("AWS_ACCESS_KEY_ID", "test"),
+            ("AWS_SECRET_ACCESS_KEY", "test"),
+        ])
+        .envs(variables.iter().copied());
+    // The mock needs this thread meanwhile.
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || sender.send(command.output()));
+    receiver.await.expect("an outcome").expect("it starts")
+}
+
+#[track_caller]
+fn succeeded(output: Output) -> String {
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+/// A server on the bucket `data`, whose namespace has one document.
+async fn filled(mock: &S3Mock) -> Rig {
+    let bucket = open("s3://data", &mock.options()).await.expect("it opens");
+    let rig = Rig::on(bucket, |_| {});
+    rig.write(json!({"upsert_rows": [{"id": 1}]})).await;
+    rig
+}
+
+#[tokio::test]
+async fn versioning_is_noticed_through_layers_and_reported_by_the_doctor() {
+    for is_versioned in [false, true] {
+        let mock = S3Mock::start().await;
+        if is_versioned {
+            mock.store.lock().versioned_buckets.push("data");
+        }
+        let rig = filled(&mock).await;
+        assert!(mock.count("data/") > 0);
+        assert_eq!(
+            elacsym::store::Bucket::keeps_versions(&*rig.store),
+            is_versioned
+        );
+        let report = succeeded(run(&mock, &[], "doctor").await);
+        assert_eq!(report.contains("versioning: on"), is_versioned, "{report}");
+        assert_eq!(
+            report.contains("versioning: not seen"),
+            !is_versioned,
+            "{report}"
+        );
+    }
+}
