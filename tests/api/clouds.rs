@@ -2,10 +2,11 @@
 
 use std::process::{Command, Output};
 
+use axum::http::StatusCode;
 use elacsym::store::open;
 use serde_json::json;
 
-use crate::rig::Rig;
+use crate::rig::{QUERY, Rig, WRITE};
 use crate::s3_mock::S3Mock;
 
 /// Runs a command on the bucket `data` of the mock, with no other variables than these.
@@ -67,4 +68,33 @@ async fn versioning_is_noticed_through_layers_and_reported_by_the_doctor() {
             "{report}"
         );
     }
+}
+
+#[tokio::test]
+async fn error_page_of_the_store_reaches_neither_a_tenant_nor_the_log() {
+    let mock = S3Mock::start().await;
+    let rig = filled(&mock).await;
+    let page = "<Error><Code>ExpiredToken</Code><Message>role/hidden</Message><Token-0>hidden</Token-0></Error>";
+    mock.store.lock().failure = Some((StatusCode::BAD_REQUEST, page.to_owned()));
+    for (path, body) in [
+        (QUERY, json!({"rank_by": ["id", "asc"], "limit": 1})),
+        (WRITE, json!({"upsert_rows": [{"id": 2}]})),
+    ] {
+        let (status, reply) = rig.call("POST", path, body).await;
+        let reply = reply.to_string();
+        assert!(
+            status == 503 && reply.contains("400 Bad Request: ExpiredToken"),
+            "{status} {reply}"
+        );
+        assert!(
+            !reply.contains("hidden") && !reply.contains("127.0.0.1"),
+            "{reply}"
+        );
+    }
+    let output = run(&mock, &[("RUST_LOG", "trace")], "ns list").await;
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        log.contains("ExpiredToken") && !log.contains("hidden"),
+        "{log}"
+    );
 }

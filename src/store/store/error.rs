@@ -2,6 +2,9 @@
 
 use crate::error::{Code, Error, ErrorKind};
 
+/// Maximum length of the reason for a failed request.
+const REASON_CHARS_MAX: usize = 300;
+
 /// A failed store operation: either it had no effect, or its outcome is unknown.
 ///
 /// The same distinction drives retries of idempotent operations: a `Determinate` failure would recur, an
@@ -156,6 +159,20 @@ pub(super) fn root_cause<'a>(
     error: &'a (dyn std::error::Error + 'static),
 ) -> &'a (dyn std::error::Error + 'static) {
     error.source().map_or(error, root_cause)
+}
+
+/// Describes the failure of an HTTP client in one bounded line that a tenant may see.
+///
+/// Only the root cause is shown, since the outer errors repeat the URL. It ends before any quotation, which is foreign text: the
+/// names in a certificate, or a part of a response that cannot be parsed.
+pub(super) fn describe(error: &object_store::Error) -> String {
+    let cause = root_cause(error).to_string();
+    let unquoted = cause.split('"').next().unwrap_or_default();
+    let one_line = Vec::from_iter(unquoted.split_whitespace()).join(" ");
+    let line = one_line
+        .trim_end_matches(':')
+        .replace("Server returned non-2xx status code:", "the response was");
+    line.chars().take(REASON_CHARS_MAX).collect()
 }
 
 pub(super) fn bad_url(message: impl Into<String>) -> Error {

@@ -19,7 +19,7 @@ use object_store::{
     PutPayload,
 };
 
-use super::error::root_cause;
+use super::error::describe;
 use super::exchange::Exchange;
 use super::{
     Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, Provider, StoreError, StoreKind,
@@ -179,7 +179,7 @@ impl ObjectBucket {
     ) -> StoreError {
         let reason = describe(error);
         if exchange.is_key_refusal {
-            StoreError::key_refused(operation, key, root_cause(error))
+            StoreError::key_refused(operation, key, reason)
         } else if is_refused(error, exchange) {
             StoreError::determinate(operation, key, reason)
         } else {
@@ -409,16 +409,4 @@ fn is_refused(error: &ObjectError, exchange: Exchange) -> bool {
 /// Reapplies the listing filters, which some stores ignore.
 fn matches_listing(key: &str, prefix: &str, start_after: Option<&str>) -> bool {
     key.starts_with(prefix) && start_after.is_none_or(|after| key > after)
-}
-
-/// Formats an error as one bounded line, since stores return whole XML pages. Appends the root cause if it is missing:
-/// "error sending request" alone is not actionable.
-fn describe(error: &ObjectError) -> String {
-    let mut text = error.to_string();
-    let cause = root_cause(error).to_string();
-    if !text.contains(&cause) {
-        text = format!("{text}: {cause}");
-    }
-    let one_line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    one_line.chars().take(600).collect()
 }

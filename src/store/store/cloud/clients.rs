@@ -16,9 +16,10 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ClientOptions, CredentialProvider, RetryConfig};
 
 use super::config::ClientConfig;
+use super::error_page::ErrorPage;
 use super::transport::{SharedConnector, StoreConnector};
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::store::error::root_cause;
+use crate::store::error::{describe, root_cause};
 use crate::store::object::{Clients, EncryptingClient};
 use crate::store::{Provider, StoreOptions};
 
@@ -130,8 +131,7 @@ pub(crate) async fn fetch_credentials<C>(
     source: &dyn CredentialProvider<Credential = C>,
 ) -> Result<()> {
     source.get_credential().await.map(drop).map_err(|error| {
-        // The outer errors repeat the URL, which may hold a token.
-        let cause = root_cause(&error);
+        let cause = describe(&error);
         let message = format!(
             "no credentials for the store ({cause}): {}",
             provider.credential_sources()
@@ -173,29 +173,37 @@ pub(crate) struct CredentialConnector {
 
 impl HttpConnector for CredentialConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = ReqwestConnector::default().connect(options)?;
-        Ok(if self.instance_metadata {
-            client
-        } else {
-            HttpClient::new(MetadataGuard(client))
-        })
+        Ok(HttpClient::new(CredentialTransport {
+            inner: ReqwestConnector::default().connect(options)?,
+            instance_metadata: self.instance_metadata,
+        }))
     }
 }
 
-/// A client that blocks requests to instance metadata services, the last resort of every `object_store` credential chain.
+/// A client for credentials, which withholds error pages.
 #[derive(Debug)]
-struct MetadataGuard(HttpClient);
+struct CredentialTransport {
+    inner: HttpClient,
+    /// Whether to allow requests to instance metadata services, the last resort of every `object_store` credential chain.
+    instance_metadata: bool,
+}
 
 #[async_trait]
-impl HttpService for MetadataGuard {
+impl HttpService for CredentialTransport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        if METADATA_HEADERS
+        let is_for_metadata = METADATA_HEADERS
             .iter()
-            .any(|name| request.headers().contains_key(*name))
-        {
+            .any(|name| request.headers().contains_key(*name));
+        if is_for_metadata && !self.instance_metadata {
             let reason = "none are set, and `storage.instance_metadata` is off";
             return Err(HttpError::new_boxed(HttpErrorKind::Unknown, reason.into()));
         }
-        self.0.execute(request).await
+        let response = self.inner.execute(request).await?;
+        if response.status().as_u16() < 400 {
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        let page = ErrorPage::read(&head.headers, body).await;
+        Ok(HttpResponse::from_parts(head, page.summary().into()))
     }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod clients;
 pub(super) mod config;
+mod error_page;
 pub(super) mod transport;
 
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http::{HeaderMap, Method, header};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
@@ -13,6 +13,7 @@ use object_store::client::{
 };
 use tower_http::timeout::TimeoutBody;
 
+use super::error_page::ErrorPage;
 use crate::runtime::clock::within_ms;
 use crate::store::exchange::{EXCHANGE, Exchange};
 use crate::telemetry::Span;
@@ -20,8 +21,6 @@ use crate::types::Timestamp;
 
 /// Extra timeout per uploaded MiB: enough for 8 Mbit/s.
 const UPLOAD_MS_PER_MIB: u64 = 1_000;
-/// Maximum size of an error body.
-const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
 const KEY_WRITE_INTERVAL_MS: u64 = 1_000;
 /// The headers in which S3 and Azure name the version of an object.
@@ -86,30 +85,6 @@ pub(crate) fn names_version(host: &str, headers: &HeaderMap) -> bool {
 
 fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
-}
-
-/// The store's error code: in a header on Azure, in an XML page elsewhere.
-fn error_code<'a>(headers: &'a HeaderMap, error_body: &'a str) -> Option<&'a str> {
-    header_text(headers, "x-ms-error-code").or_else(|| {
-        Some(
-            error_body
-                .split_once("<Code>")?
-                .1
-                .split_once("</Code>")?
-                .0
-                .trim(),
-        )
-    })
-}
-
-/// Whether an error is a lasting refusal by the key service: `KMS.DisabledException` of S3, or `kms:KeyNotFound` of MinIO.
-fn is_key_refusal(status: u16, code: &str, error_body: &str) -> bool {
-    let code = code.to_ascii_lowercase();
-    let is_passing = ["throttl", "internal", "timeout", "limitexceeded"]
-        .iter()
-        .any(|word| code.contains(word));
-    let is_of_key_service = code.starts_with("kms") || status == 403 && error_body.contains("kms:");
-    is_of_key_service && !is_passing && matches!(status, 400..=499 if status != 429)
 }
 
 /// A connector whose clients all share the connections of the first. Their headers are signed into each request.
@@ -197,18 +172,13 @@ impl HttpService for Transport {
             return Ok(response);
         }
         let (head, body) = response.into_parts();
-        let error_body = Limited::new(body, ERROR_BYTES_MAX)
-            .collect()
-            .await
-            .unwrap_or_default();
-        let error_body = String::from_utf8_lossy(&error_body.to_bytes()).into_owned();
-        let code = error_code(&head.headers, &error_body).unwrap_or_default();
+        let page = ErrorPage::read(&head.headers, body).await;
+        let code = page.code.as_str();
         let mut exchange = Exchange::from_response(&method, status, &head.headers, code);
         exchange.has_version = has_version;
-        exchange.is_key_refusal = is_key_refusal(status, code, &error_body);
+        exchange.is_key_refusal = page.is_key_refusal(status);
         exchange.record();
         if exchange.is_key_refusal {
-            // The page may name the server's role.
             let reason = format!("the key service answered {status} {code}");
             return Err(HttpError::new_boxed(HttpErrorKind::Unknown, reason.into()));
         }
@@ -221,6 +191,6 @@ impl HttpService for Transport {
             };
             return Err(HttpError::new_boxed(HttpErrorKind::Unknown, reason.into()));
         }
-        Ok(HttpResponse::from_parts(head, error_body.into()))
+        Ok(HttpResponse::from_parts(head, page.summary().into()))
     }
 }
