@@ -39,6 +39,15 @@ fn succeeded(output: Output) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
+#[track_caller]
+fn assert_refused(output: &Output, cause: &str) {
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && errors.contains(cause),
+        "{errors}"
+    );
+}
+
 /// A server on the bucket `data`, whose namespace has one document.
 async fn filled(mock: &S3Mock) -> Rig {
     let bucket = open("s3://data", &mock.options()).await.expect("it opens");
@@ -97,4 +106,31 @@ async fn error_page_of_the_store_reaches_neither_a_tenant_nor_the_log() {
         log.contains("ExpiredToken") && !log.contains("hidden"),
         "{log}"
     );
+}
+
+#[tokio::test]
+async fn second_bucket_is_refused_unless_a_virtual_hosted_endpoint_names_it() {
+    let mock = S3Mock::start().await;
+    filled(&mock).await.engine.finish().await;
+    // A path stands in for the host of a bucket, which would need a name server.
+    let data_endpoint = format!("{}/data", mock.endpoint);
+    let vault_endpoint = format!("{}/vault", mock.endpoint);
+    let mut variables = vec![
+        ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"),
+        ("ELACSYM_STORAGE__URL", "s3://any-name"),
+        ("ELACSYM_STORAGE__ENDPOINT", data_endpoint.as_str()),
+        ("AWS_ENDPOINT_URL", data_endpoint.as_str()),
+        ("AWS_ALLOW_HTTP", "true"),
+        ("ELACSYM_BACKUP__URL", "s3://vault/b"),
+    ];
+    for words in ["backup create t", "import t s3://vault/rows.csv"] {
+        assert_refused(
+            &run(&mock, &variables, words).await,
+            "bucket `vault` cannot be reached",
+        );
+    }
+    variables.push(("ELACSYM_REMOTE__ENDPOINT", vault_endpoint.as_str()));
+    succeeded(run(&mock, &variables, "backup create t").await);
+    assert!(mock.count("vault/b/") > 0);
+    assert_eq!(mock.count("data/b/"), 0);
 }

@@ -106,6 +106,7 @@ fn remote_options(settings: &Settings) -> RemoteOptions {
     let (remote_settings, primary_options) = (&settings.remote, store_options(settings));
     let other_provider = StoreOptions {
         endpoint: remote_settings.endpoint.clone(),
+        endpoint_bucket: None,
         region: remote_settings.region.clone(),
         access_key_id: remote_settings.access_key_id.clone(),
         secret_access_key: remote_settings
@@ -139,6 +140,9 @@ pub(super) fn store_options(settings: &Settings) -> StoreOptions {
     let storage = &settings.storage;
     StoreOptions {
         endpoint: storage.endpoint.clone(),
+        endpoint_bucket: (storage.url.strip_prefix("s3://"))
+            .and_then(|path| path.split('/').next())
+            .map(str::to_owned),
         region: storage.region.clone(),
         access_key_id: storage.access_key_id.clone(),
         secret_access_key: storage

@@ -7,6 +7,8 @@ use crate::config::Environment;
 pub struct StoreOptions {
     /// Endpoint of a compatible server, such as `http://127.0.0.1:9000`.
     pub endpoint: Option<String>,
+    /// The bucket that the endpoint is known to stand for under virtual-hosted requests. Any other must be named by the endpoint.
+    pub endpoint_bucket: Option<String>,
     /// S3 region.
     pub region: Option<String>,
     /// S3 access key id; for Azure the account name.
@@ -31,6 +33,7 @@ impl Default for StoreOptions {
     fn default() -> Self {
         Self {
             endpoint: None,
+            endpoint_bucket: None,
             region: None,
             access_key_id: None,
             secret_access_key: None,
@@ -49,6 +52,7 @@ impl std::fmt::Debug for StoreOptions {
         let redact = |secret: &Option<String>| secret.as_ref().map(|_| "(hidden)");
         f.debug_struct("StoreOptions")
             .field("endpoint", &self.endpoint)
+            .field("endpoint_bucket", &self.endpoint_bucket)
             .field("region", &self.region)
             .field("access_key_id", &redact(&self.access_key_id))
             .field("secret_access_key", &redact(&self.secret_access_key))

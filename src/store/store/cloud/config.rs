@@ -6,7 +6,9 @@ use std::str::FromStr;
 use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::AzureConfigKey;
 use object_store::gcp::GoogleConfigKey;
+use url::Url;
 
+use crate::store::error::bad_url;
 use crate::store::{Provider, StoreOptions};
 
 impl Provider {
@@ -154,6 +156,41 @@ impl ClientConfig {
         })
     }
 
+    /// Refuses options under which the client would silently do something other than they say. Errors: `invalid_store_url`.
+    pub(crate) fn check(&self, options: &StoreOptions) -> crate::error::Result<()> {
+        if self.provider != Provider::S3 {
+            return Ok(());
+        }
+        self.check_s3_bucket(options)
+    }
+
+    /// With virtual-hosted requests and an endpoint, the client ignores the bucket's name, and uses the endpoint's bucket.
+    fn check_s3_bucket(&self, options: &StoreOptions) -> crate::error::Result<()> {
+        let Some(endpoint) = self.s3_endpoint() else {
+            return Ok(());
+        };
+        let bucket = self.get("aws_bucket").unwrap_or_default();
+        if !self.is_enabled("aws_virtual_hosted_style_request")
+            || options.endpoint_bucket.as_deref() == Some(bucket)
+            || names_bucket(&endpoint, bucket)
+        {
+            return Ok(());
+        }
+        Err(bad_url(format!(
+            "bucket `{bucket}` cannot be reached: with AWS_VIRTUAL_HOSTED_STYLE_REQUEST an endpoint stands for one bucket, and \
+             this endpoint does not name `{bucket}`; use an endpoint such as `https://{bucket}.HOST`, for a second bucket in \
+             `remote.endpoint`"
+        )))
+    }
+
+    /// The endpoint of S3 that a setting or a variable gives.
+    fn s3_endpoint(&self) -> Option<Url> {
+        let endpoint = self
+            .get("aws_endpoint_url_s3")
+            .or(self.get("aws_endpoint"))?;
+        Url::parse(endpoint).ok()
+    }
+
     /// Whether requests are sent without credentials.
     pub(crate) fn is_anonymous(&self) -> bool {
         [
@@ -209,9 +246,19 @@ impl ClientConfig {
                 )
             }
         };
-        let url = url::Url::parse(configured_url.unwrap_or(&default_url))
+        let url = Url::parse(configured_url.unwrap_or(&default_url))
             .ok()
-            .filter(url::Url::has_host)?;
+            .filter(Url::has_host)?;
         Some(url.origin().ascii_serialization() + url.path().trim_end_matches('/'))
     }
+}
+
+/// Whether an endpoint has a bucket's name as its path, or else at the start of its host.
+fn names_bucket(endpoint: &Url, bucket: &str) -> bool {
+    let path = endpoint.path().trim_matches('/');
+    if !path.is_empty() {
+        return path == bucket;
+    }
+    let after_bucket = endpoint.domain().and_then(|host| host.strip_prefix(bucket));
+    after_bucket.is_some_and(|rest| rest.starts_with('.'))
 }

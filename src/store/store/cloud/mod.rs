@@ -36,6 +36,7 @@ pub(super) async fn open(
             "endpoint {endpoint} is not encrypted: use https, or set `storage.allow_http = true`"
         )));
     }
+    config.check(options)?;
     provide_tls();
     Ok(bucket_url.bucket(Clients::connect(&config, options).await?))
 }

@@ -175,3 +175,36 @@ async fn instance_metadata_is_queried_only_if_enabled_and_the_error_names_the_se
         .await
         .expect("a token service is no metadata service");
 }
+
+#[test]
+fn virtual_hosted_endpoint_serves_only_the_bucket_that_it_stands_for() {
+    for (bucket, endpoint, is_accepted) in [
+        ("data", "https://files.example", true),
+        ("vault", "https://vault.s3.example", true),
+        ("vault", "https://s3.example/vault/", true),
+        ("vault", "https://data.s3.example", false),
+        ("vault", "https://vault-old.s3.example", false),
+        ("vault", "https://vault.example/data", false),
+        ("vault", "https://s3.example", false),
+    ] {
+        for variable in [None, Some("AWS_ENDPOINT_URL"), Some("AWS_ENDPOINT_URL_S3")] {
+            for is_virtual_hosted in [false, true] {
+                let style = is_virtual_hosted.to_string();
+                let mut variables = vec![("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", style.as_str())];
+                variables.extend(variable.map(|name| (name, endpoint)));
+                let options = StoreOptions {
+                    endpoint: variable.is_none().then(|| endpoint.to_owned()),
+                    endpoint_bucket: Some("data".to_owned()),
+                    ..StoreOptions::default()
+                };
+                let options = with_variables(&variables, options);
+                let outcome = ClientConfig::new(Provider::S3, bucket, &options).check(&options);
+                assert_eq!(
+                    outcome.is_ok(),
+                    is_accepted || !is_virtual_hosted,
+                    "{bucket} {endpoint} {variables:?}"
+                );
+            }
+        }
+    }
+}
