@@ -134,3 +134,18 @@ async fn second_bucket_is_refused_unless_a_virtual_hosted_endpoint_names_it() {
     assert!(mock.count("vault/b/") > 0);
     assert_eq!(mock.count("data/b/"), 0);
 }
+
+#[tokio::test]
+async fn backup_to_a_bucket_with_object_lock_names_the_variable_that_it_needs() {
+    let mock = S3Mock::start().await;
+    mock.store.lock().locked_buckets.push("vault");
+    filled(&mock).await.engine.finish().await;
+    let mut variables = vec![("ELACSYM_BACKUP__URL", "s3://vault/b")];
+    assert_refused(
+        &run(&mock, &variables, "backup create t").await,
+        "AWS_CHECKSUM_ALGORITHM=sha256",
+    );
+    variables.push(("AWS_CHECKSUM_ALGORITHM", "sha256"));
+    succeeded(run(&mock, &variables, "backup create t").await);
+    assert!(mock.count("vault/b/") > 0);
+}

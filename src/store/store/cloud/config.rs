@@ -96,6 +96,13 @@ impl ClientConfig {
         if let Some(endpoint) = &options.endpoint {
             self.set("aws_endpoint_url_s3", endpoint);
         }
+        // A bucket with Object Lock demands a checksum, which the signature has computed anyway. Other stores may reject the header.
+        let is_amazon = self.s3_endpoint().is_none_or(|endpoint| {
+            (endpoint.domain()).is_some_and(|host| host.ends_with(".amazonaws.com"))
+        });
+        if is_amazon && self.get("aws_checksum_algorithm").is_none() {
+            self.set("aws_checksum_algorithm", "sha256");
+        }
         if let Some(region) = &options.region {
             self.set("aws_region", region);
         }

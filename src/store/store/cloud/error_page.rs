@@ -54,6 +54,11 @@ impl ErrorPage {
         match self.code.as_str() {
             "AuthorizationHeaderMalformed" => Some("check the region in the settings"),
             "RequestTimeTooSkewed" => Some("check the server's clock"),
+            // This page may mention Object Lock for another reason: a retention that has not ended.
+            "AccessDenied" => None,
+            _ if self.text.contains("Content-MD5") || self.text.contains("Object Lock") => Some(
+                "a bucket with Object Lock needs a checksum with each write: set AWS_CHECKSUM_ALGORITHM=sha256",
+            ),
             _ => None,
         }
     }

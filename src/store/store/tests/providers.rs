@@ -208,3 +208,27 @@ fn virtual_hosted_endpoint_serves_only_the_bucket_that_it_stands_for() {
         }
     }
 }
+
+#[test]
+fn writes_have_a_checksum_on_amazon_and_elsewhere_only_on_request() {
+    for (variables, expected) in [
+        (&[][..], Some("sha256")),
+        (
+            &[("AWS_ENDPOINT_URL", "https://s3.eu-west-1.amazonaws.com")][..],
+            Some("sha256"),
+        ),
+        (
+            &[("AWS_CHECKSUM_ALGORITHM", "crc64nvme")][..],
+            Some("crc64nvme"),
+        ),
+        (&[("AWS_ENDPOINT_URL", "https://s3.example")][..], None),
+    ] {
+        let options = with_variables(variables, StoreOptions::default());
+        let config = ClientConfig::new(Provider::S3, "b", &options);
+        assert_eq!(
+            config.get("aws_checksum_algorithm"),
+            expected,
+            "{variables:?}"
+        );
+    }
+}
