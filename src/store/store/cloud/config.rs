@@ -168,7 +168,34 @@ impl ClientConfig {
         if self.provider != Provider::S3 {
             return Ok(());
         }
-        self.check_s3_bucket(options)
+        self.check_s3_bucket(options)?;
+        self.check_s3_role()
+    }
+
+    /// The client skips a role whose variables are incomplete, and goes on to another, at last that of the machine.
+    fn check_s3_role(&self) -> crate::error::Result<()> {
+        let is_set = |name| self.get(name).is_some();
+        if self.is_anonymous() || is_set("aws_access_key_id") || is_set("aws_secret_access_key") {
+            return Ok(());
+        }
+        if is_set("aws_web_identity_token_file") {
+            if is_set("aws_role_arn") {
+                return Ok(());
+            }
+            return Err(bad_url(
+                "AWS_WEB_IDENTITY_TOKEN_FILE needs AWS_ROLE_ARN, which is not set: set both, or neither",
+            ));
+        }
+        if is_set("aws_container_credentials_full_uri")
+            && !is_set("aws_container_authorization_token_file")
+            && !is_set("aws_container_credentials_relative_uri")
+        {
+            return Err(bad_url(
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI needs AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE, which is not set, and \
+                 AWS_CONTAINER_AUTHORIZATION_TOKEN is not read: write the token to a file and name that file, or set access keys",
+            ));
+        }
+        Ok(())
     }
 
     /// With virtual-hosted requests and an endpoint, the client ignores the bucket's name, and uses the endpoint's bucket.

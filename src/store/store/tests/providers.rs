@@ -8,7 +8,7 @@ use super::super::cloud::clients::{CredentialConnector, fetch_credentials};
 use super::super::cloud::config::ClientConfig;
 use super::super::cloud::provide_tls;
 use super::super::open::location;
-use super::super::{Provider, StoreOptions};
+use super::super::{Provider, StoreOptions, open};
 use super::opening::{keyed, serve};
 
 fn with_variables(variables: &[(&str, &str)], options: StoreOptions) -> StoreOptions {
@@ -231,4 +231,72 @@ fn writes_have_a_checksum_on_amazon_and_elsewhere_only_on_request() {
             "{variables:?}"
         );
     }
+}
+
+#[test]
+fn role_with_incomplete_variables_is_refused_unless_an_earlier_source_applies() {
+    let full_uri = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+    let web_token = "AWS_WEB_IDENTITY_TOKEN_FILE";
+    for (names, missing) in [
+        (
+            vec![full_uri],
+            Some("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
+        ),
+        (
+            vec![full_uri, "AWS_CONTAINER_AUTHORIZATION_TOKEN"],
+            Some("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
+        ),
+        (vec![web_token], Some("AWS_ROLE_ARN")),
+        (
+            vec![full_uri, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+            None,
+        ),
+        (
+            vec![full_uri, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+            None,
+        ),
+        (vec![full_uri, web_token, "AWS_ROLE_ARN"], None),
+        (
+            vec![full_uri, "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
+            None,
+        ),
+        (vec![full_uri, "AWS_SKIP_SIGNATURE"], None),
+        (vec![], None),
+    ] {
+        let variables = Vec::from_iter(names.iter().map(|name| (*name, "true")));
+        let options = with_variables(&variables, StoreOptions::default());
+        let error = ClientConfig::new(Provider::S3, "b", &options)
+            .check(&options)
+            .err();
+        assert_eq!(error.is_some(), missing.is_some(), "{names:?}");
+        if let Some((error, missing)) = error.zip(missing) {
+            assert!(
+                error.message().contains(&format!("needs {missing}")),
+                "{error}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn plain_container_token_fails_the_opening_of_a_store() {
+    let mock = serve(Vec::new());
+    let variables = [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", mock.as_str()),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "hidden"),
+        ("AWS_METADATA_ENDPOINT", mock.as_str()),
+    ];
+    let options = StoreOptions {
+        access_key_id: None,
+        secret_access_key: None,
+        instance_metadata: false,
+        ..keyed(&mock)
+    };
+    let error = open("s3://b", &with_variables(&variables, options)).await;
+    let error = error.expect_err("the token is not read");
+    assert!(
+        error.message().contains("write the token to a file"),
+        "{error}"
+    );
+    assert!(!error.chain().contains("hidden"), "{error}");
 }
