@@ -7,7 +7,7 @@ use crate::config::Environment;
 pub struct StoreOptions {
     /// Endpoint of a compatible server, such as `http://127.0.0.1:9000`.
     pub endpoint: Option<String>,
-    /// The bucket that the endpoint is known to stand for under virtual-hosted requests. Any other must be named by the endpoint.
+    /// The only bucket of the endpoint under virtual-hosted requests. If `None`, the endpoint must name its bucket.
     pub endpoint_bucket: Option<String>,
     /// S3 region.
     pub region: Option<String>,

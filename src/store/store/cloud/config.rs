@@ -204,15 +204,16 @@ impl ClientConfig {
             return Ok(());
         };
         let bucket = self.get("aws_bucket").unwrap_or_default();
-        if !self.is_enabled("aws_virtual_hosted_style_request")
-            || options.endpoint_bucket.as_deref() == Some(bucket)
-            || names_bucket(&endpoint, bucket)
-        {
+        let is_bucket_of_endpoint = match &options.endpoint_bucket {
+            Some(endpoint_bucket) => endpoint_bucket == bucket,
+            None => names_bucket(&endpoint, bucket),
+        };
+        if is_bucket_of_endpoint || !self.is_enabled("aws_virtual_hosted_style_request") {
             return Ok(());
         }
         Err(bad_url(format!(
             "bucket `{bucket}` cannot be reached: with AWS_VIRTUAL_HOSTED_STYLE_REQUEST an endpoint stands for one bucket, and \
-             this endpoint does not name `{bucket}`; use an endpoint such as `https://{bucket}.HOST`, for a second bucket in \
+             this one does not stand for `{bucket}`; use an endpoint such as `https://{bucket}.HOST`, for a second bucket in \
              `remote.endpoint`"
         )))
     }

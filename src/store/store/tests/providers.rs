@@ -178,14 +178,21 @@ async fn instance_metadata_is_queried_only_if_enabled_and_the_error_names_the_se
 
 #[test]
 fn virtual_hosted_endpoint_serves_only_the_bucket_that_it_stands_for() {
-    for (bucket, endpoint, is_accepted) in [
-        ("data", "https://files.example", true),
-        ("vault", "https://vault.s3.example", true),
-        ("vault", "https://s3.example/vault/", true),
-        ("vault", "https://data.s3.example", false),
-        ("vault", "https://vault-old.s3.example", false),
-        ("vault", "https://vault.example/data", false),
-        ("vault", "https://s3.example", false),
+    for (bucket, endpoint, endpoint_bucket, is_accepted) in [
+        ("data", "https://files.example", Some("data"), true),
+        ("vault", "https://data.s3.example", Some("data"), false),
+        (
+            "vault",
+            "https://vault.eu.s3.example",
+            Some("vault.eu"),
+            false,
+        ),
+        ("vault", "https://vault.s3.example", None, true),
+        ("vault", "https://s3.example/vault/", None, true),
+        ("vault", "https://data.s3.example", None, false),
+        ("vault", "https://vault-old.s3.example", None, false),
+        ("vault", "https://vault.example/data", None, false),
+        ("vault", "https://s3.example", None, false),
     ] {
         for variable in [None, Some("AWS_ENDPOINT_URL"), Some("AWS_ENDPOINT_URL_S3")] {
             for is_virtual_hosted in [false, true] {
@@ -194,7 +201,7 @@ fn virtual_hosted_endpoint_serves_only_the_bucket_that_it_stands_for() {
                 variables.extend(variable.map(|name| (name, endpoint)));
                 let options = StoreOptions {
                     endpoint: variable.is_none().then(|| endpoint.to_owned()),
-                    endpoint_bucket: Some("data".to_owned()),
+                    endpoint_bucket: endpoint_bucket.map(str::to_owned),
                     ..StoreOptions::default()
                 };
                 let options = with_variables(&variables, options);
