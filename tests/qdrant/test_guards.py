@@ -124,6 +124,22 @@ def test_quotas_limit_batches_and_results(server):
     assert server.call("POST", "/facet", {"key": "team", "limit": 2})["hits"][0]["count"] == 3
 
 
+@both_listeners
+def test_batches_count_in_the_quotas_of_batch_size_and_rate(server, is_grpc):
+    fill(server)
+    client = server.client(is_grpc)
+    quotas = {"max_batch_size": 6, "max_requests_per_second": 50}
+    server.post("/v1/admin/namespaces/books/quotas", quotas, method="PUT")
+    deletions = [m.DeleteOperation(delete=m.PointIdsList(points=[id])) for id in range(7)]
+    with pytest.raises(Exception, match="Batch size limit exceeded: 7 / 6"):
+        client.batch_update_points("books", deletions)
+    with pytest.raises(Exception, match="counts as 501 requests"):
+        client.batch_update_points("books", [m.DeleteOperation(delete=m.FilterSelector(filter=ALL))] * 501)
+    with pytest.raises(Exception, match="counts as 501 requests"):
+        client.query_batch_points("books", [m.QueryRequest(query=[1, 0])] * 501)
+    assert client.count("books").count == 6
+
+
 def test_bad_rest_requests_are_refused_and_delete_nothing(server):
     fill(server)
     deep = {}

@@ -42,6 +42,14 @@ pub(super) struct Collection {
     /// Reading the schema has proved this position current, so the queries need not do so again.
     pub(super) seq: WalSeq,
     meter: Mutex<Meter>,
+    calls: Mutex<CallCount>,
+}
+
+/// The calls that a request has made so far.
+struct CallCount {
+    /// The requests that it counts as in the rate limit.
+    n_requests: usize,
+    n_stages: usize,
 }
 
 pub(super) fn not_found(name: &NamespaceName) -> Error {
@@ -76,6 +84,10 @@ impl Collection {
             n_points: description.rows,
             seq: description.seq,
             meter: Mutex::new(tenant.caller().meter(REQUEST_BYTES_MAX)),
+            calls: Mutex::new(CallCount {
+                n_requests: 1,
+                n_stages: 0,
+            }),
         }))
     }
 
@@ -129,6 +141,29 @@ impl Collection {
         self.tenant
             .max_results()
             .map_or(Ok(()), |max| check_result_count(max, n_rows))
+    }
+
+    /// Counts the request as at least `n_requests` in the rate limit. Errors: `QuotaExceeded`.
+    pub(super) fn count_as_requests(&self, n_requests: usize) -> Result<()> {
+        let mut calls = self.calls.lock();
+        if n_requests > calls.n_requests {
+            self.tenant
+                .raise_request_count(calls.n_requests, n_requests)?;
+            calls.n_requests = n_requests;
+        }
+        Ok(())
+    }
+
+    /// Counts stages of a search before they run. A request covers as many as a query of the own API may have subqueries.
+    ///
+    /// Errors: `QuotaExceeded`.
+    pub(super) fn count_stages(&self, n_stages: usize) -> Result<()> {
+        let n_stages_in_all = {
+            let mut calls = self.calls.lock();
+            calls.n_stages += n_stages;
+            calls.n_stages
+        };
+        self.count_as_requests(n_stages_in_all.div_ceil(limits::SUBQUERIES_MAX))
     }
 
     async fn run(&self, subquery: Subquery) -> Result<SubqueryResult> {

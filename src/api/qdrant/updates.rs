@@ -58,6 +58,18 @@ struct Update {
     required_ids: Vec<PointId>,
 }
 
+impl Update {
+    /// The number of points that the change names.
+    fn n_points(&self) -> usize {
+        let changes = &self.changes;
+        let n_written = changes.upserts.as_ref().map_or(0, Vec::len)
+            + changes.patches.as_ref().map_or(0, Vec::len)
+            + changes.deletes.as_ref().map_or(0, Vec::len);
+        // A change of payloads names its points in a filter.
+        n_written.max(self.required_ids.len())
+    }
+}
+
 /// The reply to a change. It is durable and visible by then, whatever `wait` says.
 pub(super) fn completed(seq: WalSeq) -> Value {
     json!({"operation_id": seq, "status": "completed"})
@@ -74,7 +86,8 @@ pub(super) fn acknowledge(reply: &mut Value) {
     }
 }
 
-/// Makes one change, or with `None` those of a batch in order. None is made unless all are well-formed.
+/// Makes one change, or with `None` those of a batch in order. None is made unless all are well-formed, and together fit the
+/// quotas of batch size and rate.
 pub(super) async fn apply(
     mut collection: Collection,
     kind: Option<UpdateKind>,
@@ -108,8 +121,12 @@ pub(super) async fn apply(
             }),
         }
     };
+    let updates = collection.tenant.compute(n_bytes, parse).await?;
+    let n_points = updates.iter().map(Update::n_points).sum();
+    collection.tenant.check_batch_size(n_points)?;
+    collection.count_as_requests(updates.len())?;
     let mut replies = Vec::new();
-    for update in collection.tenant.compute(n_bytes, parse).await? {
+    for update in updates {
         let points = collection.fetch(&update.required_ids, &[]).await?;
         if let Some(id) = update
             .required_ids

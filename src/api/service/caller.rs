@@ -191,7 +191,11 @@ impl Caller {
 
     /// Counts a request against the rate limit of a namespace. Errors: `QuotaExceeded`.
     pub(super) fn take_token(&self, name: &NamespaceName, quotas: &Quotas) -> Result<()> {
-        let rate = self.service().tenancy().take_token(name, quotas);
+        self.apply_rate(self.service().tenancy().take_token(name, quotas))
+    }
+
+    /// Keeps the state of a rate limit for the response. Errors: `QuotaExceeded` if the limit has refused the request.
+    pub(super) fn apply_rate(&self, rate: Option<RateStatus>) -> Result<()> {
         *self.0.rate.lock() = rate;
         rate.as_ref().map_or(Ok(()), RateStatus::check)
     }

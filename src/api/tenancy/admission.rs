@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 
 use super::Tenancy;
-use super::limiter::{Limiter, RateStatus};
+use super::limiter::{Limiter, RateStatus, tokens_per_request_max};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::access::TenantStatus;
 use crate::query::request::{QueryRequest, Subquery};
@@ -50,6 +50,37 @@ impl Tenancy {
                 .lock()
                 .take(name, limit, n_servers, self.engine.clock().monotonic_us()),
         )
+    }
+
+    /// Raises the count of a request that makes many calls from `n_counted` to `n_requests`, if there is a rate limit.
+    ///
+    /// Errors: `QuotaExceeded`, without a retry delay, if no request may count as that many.
+    pub fn take_more_tokens(
+        &self,
+        name: &NamespaceName,
+        quotas: &Quotas,
+        n_counted: u64,
+        n_requests: u64,
+    ) -> Result<Option<RateStatus>> {
+        let Some(limit) = quotas.max_requests_per_second else {
+            return Ok(None);
+        };
+        let n_servers = self.servers.count_for(&self.engine, name);
+        let max = tokens_per_request_max(limit, n_servers);
+        if n_requests > max {
+            let message = format!(
+                "Rate limit exceeded: at {limit} requests/second a request may count as at most {max}, and this one counts as \
+                 {n_requests} requests or more: send fewer operations or searches at a time"
+            );
+            return Err(exceeded("max_requests_per_second", message).with_fact(Fact::Limit(max)));
+        }
+        let n_tokens = n_requests.saturating_sub(n_counted);
+        let now_us = self.engine.clock().monotonic_us();
+        Ok(Some(
+            self.limiter
+                .lock()
+                .take_more(name, limit, n_servers, n_tokens, now_us),
+        ))
     }
 
     /// Counts a query against the concurrency quota, if there is one. Errors: `QuotaExceeded`.

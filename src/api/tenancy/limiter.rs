@@ -8,6 +8,21 @@ use crate::types::NamespaceName;
 const PRUNE_THRESHOLD: usize = 1_024;
 /// The interval of the slowest rate, a year, so that sums cannot overflow.
 const INTERVAL_US_MAX: u64 = 365 * 24 * 3_600 * 1_000_000;
+/// The multiple of its capacity by which requests of many calls may overdraw a bucket. Without that, a batch larger than the
+/// bucket could never pass.
+const OVERDRAFT_BUCKETS: u64 = 10;
+
+/// The time that one token takes to come back, and the capacity of a bucket, both in microseconds.
+fn bucket_shape(limit: f64, servers: u64) -> (u64, u64) {
+    let interval_us = ((1e6 * servers as f64 / limit) as u64).clamp(1, INTERVAL_US_MAX);
+    (interval_us, interval_us.max(1_000_000))
+}
+
+/// The tokens that one request may take in all.
+pub(super) fn tokens_per_request_max(limit: f64, servers: u64) -> u64 {
+    let (interval_us, capacity_us) = bucket_shape(limit, servers);
+    OVERDRAFT_BUCKETS * capacity_us / interval_us
+}
 
 /// The state of a namespace's rate limit after a request.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -48,8 +63,37 @@ impl Limiter {
         servers: u64,
         now_us: u64,
     ) -> RateStatus {
-        let interval_us = ((1e6 * servers as f64 / limit) as u64).clamp(1, INTERVAL_US_MAX);
-        let capacity_us = interval_us.max(1_000_000);
+        self.take_tokens(name, limit, servers, None, now_us)
+    }
+
+    /// Takes further tokens for a request that was admitted, all or none. They may overdraw the bucket, and later requests then wait.
+    pub(super) fn take_more(
+        &mut self,
+        name: &NamespaceName,
+        limit: f64,
+        servers: u64,
+        n_tokens: u64,
+        now_us: u64,
+    ) -> RateStatus {
+        self.take_tokens(name, limit, servers, Some(n_tokens), now_us)
+    }
+
+    fn take_tokens(
+        &mut self,
+        name: &NamespaceName,
+        limit: f64,
+        servers: u64,
+        n_further_tokens: Option<u64>,
+        now_us: u64,
+    ) -> RateStatus {
+        let (interval_us, capacity_us) = bucket_shape(limit, servers);
+        let (cost_us, debt_us_max) = match n_further_tokens {
+            None => (interval_us, capacity_us),
+            Some(n_tokens) => (
+                n_tokens.saturating_mul(interval_us),
+                (1 + OVERDRAFT_BUCKETS) * capacity_us,
+            ),
+        };
         let state = self.state(name, now_us);
         // A new rate starts with a full bucket, so that a raised quota applies at once.
         let is_same_rate = std::mem::replace(&mut state.interval_us, interval_us) == interval_us;
@@ -59,15 +103,16 @@ impl Limiter {
             0
         };
         let wait_us = (debt_us + interval_us).saturating_sub(capacity_us);
-        if wait_us == 0 {
-            debt_us += interval_us;
+        let is_admitted = debt_us.saturating_add(cost_us) <= debt_us_max;
+        if is_admitted {
+            debt_us += cost_us;
         }
         state.full_at_us = now_us + debt_us;
         RateStatus {
             limit,
             remaining: capacity_us.saturating_sub(debt_us) / interval_us,
             reset_ms: debt_us.div_ceil(1_000),
-            retry_after_ms: (wait_us > 0).then(|| wait_us.div_ceil(1_000)),
+            retry_after_ms: (!is_admitted).then(|| wait_us.div_ceil(1_000)),
         }
     }
 
@@ -130,6 +175,45 @@ mod tests {
                 expected_count,
                 "{limit} on {servers}"
             );
+        }
+    }
+
+    #[test]
+    fn requests_that_were_admitted_together_share_one_overdraft() {
+        let mut limiter = Limiter::default();
+        for _ in 0..3 {
+            assert_eq!(limiter.take(&name("a"), 10.0, 1, 0).retry_after_ms, None);
+        }
+        let waits = [99, 99, 8].map(|n_tokens| {
+            limiter
+                .take_more(&name("a"), 10.0, 1, n_tokens, 0)
+                .retry_after_ms
+        });
+        assert_eq!(waits, [None, Some(9_300), None]);
+        assert_eq!(
+            limiter.take(&name("a"), 10.0, 1, 0).retry_after_ms,
+            Some(10_100)
+        );
+        assert_eq!(
+            limiter.take(&name("a"), 10.0, 1, 10_100_000).retry_after_ms,
+            None
+        );
+    }
+
+    #[test]
+    fn largest_request_passes_at_any_rate_unless_the_bucket_is_overdrawn() {
+        for (limit, servers, expected_max) in
+            [(10.0, 1, 100), (10.0, 2, 50), (0.5, 1, 10), (1e-300, 1, 10)]
+        {
+            assert_eq!(tokens_per_request_max(limit, servers), expected_max);
+            let mut limiter = Limiter::default();
+            while limiter
+                .take(&name("a"), limit, servers, 0)
+                .retry_after_ms
+                .is_none()
+            {}
+            let status = limiter.take_more(&name("a"), limit, servers, expected_max - 1, 0);
+            assert_eq!(status.retry_after_ms, None, "{limit} on {servers}");
         }
     }
 

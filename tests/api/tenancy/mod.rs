@@ -16,6 +16,8 @@ mod keys;
 mod matrix;
 mod models;
 mod policy;
+#[cfg(feature = "qdrant")]
+mod qdrant;
 mod quotas;
 mod scale_to_zero;
 mod sizes;

@@ -137,6 +137,7 @@ pub(super) async fn run(
     if searches.items()?.len() > SEARCHES_MAX {
         return Err(searches.invalid(format_args!("expected at most {SEARCHES_MAX}, found more")));
     }
+    collection.count_as_requests(searches.items()?.len())?;
     let mut replies = Vec::new();
     for search in searches.items()? {
         replies.push(points(collection, form, &search).await?);

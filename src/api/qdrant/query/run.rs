@@ -84,6 +84,7 @@ fn sorted(scores: BTreeMap<PointId, f64>) -> Vec<(PointId, f64)> {
 impl Stage {
     fn run<'a>(&'a self, mut scope: Scope<'a>) -> BoxFuture<'a, Result<Vec<Hit>>> {
         async move {
+            scope.collection.count_stages(1)?;
             scope.filter = Filter::both(scope.filter, self.filter.clone());
             let mut lists = Vec::new();
             for stage in &self.earlier {
@@ -247,6 +248,7 @@ impl Scope<'_> {
                 .await?;
         } else {
             let seeds = examples.seeds();
+            collection.count_stages(seeds.len())?;
             let limit = (CANDIDATES / seeds.len().max(1))
                 .max(self.limit)
                 .min(collection.rows_max());
@@ -276,6 +278,7 @@ impl Scope<'_> {
         lists: Vec<Vec<(PointId, f64)>>,
     ) -> Result<BTreeMap<PointId, f64>> {
         let collection = self.collection;
+        collection.count_stages(formula.conditions().len())?;
         let attributes = Vec::from_iter(formula.reads_payload.then(|| PAYLOAD.to_owned()));
         let rows = collection
             .first_rows(self.filter.clone(), usize::MAX, &attributes)
