@@ -126,10 +126,9 @@ def test_quotas_limit_batches_and_results(server):
 
 @both_listeners
 def test_batches_count_in_the_quotas_of_batch_size_and_rate(server, is_grpc):
+    server.post("/v1/admin/namespaces", {"id": "books", "quotas": {"max_batch_size": 6, "max_requests_per_second": 50}})
     fill(server)
     client = server.client(is_grpc)
-    quotas = {"max_batch_size": 6, "max_requests_per_second": 50}
-    server.post("/v1/admin/namespaces/books/quotas", quotas, method="PUT")
     deletions = [m.DeleteOperation(delete=m.PointIdsList(points=[id])) for id in range(7)]
     with pytest.raises(Exception, match="Batch size limit exceeded: 7 / 6"):
         client.batch_update_points("books", deletions)
@@ -138,6 +137,14 @@ def test_batches_count_in_the_quotas_of_batch_size_and_rate(server, is_grpc):
     with pytest.raises(Exception, match="counts as 501 requests"):
         client.query_batch_points("books", [m.QueryRequest(query=[1, 0])] * 501)
     assert client.count("books").count == 6
+
+
+def test_grpc_upsert_of_thousands_of_points_with_small_nested_payloads_is_accepted(server):
+    fill(server)
+    client = server.client(is_grpc=True)
+    payload = {"page_content": "some text", "metadata": {"source": "a.txt", "page": 1}}
+    client.upsert("books", [m.PointStruct(id=id, vector=[0.5, 1], payload=payload) for id in range(8_000)])
+    assert client.count("books").count == 8_000
 
 
 def test_bad_rest_requests_are_refused_and_delete_nothing(server):

@@ -4,23 +4,8 @@ use std::fmt::Display;
 
 use serde_json::{Map, Value};
 
-use crate::error::{Error, ErrorKind, Fact, Result};
-use crate::runtime::meter::Meter;
+use crate::error::{Error, Fact, Result};
 use crate::types::json::JsonPath;
-use crate::wire::json::reader::parse_object;
-
-/// Parses a body, of which none is an empty object. Errors: `InvalidRequest`; those of the meter.
-pub fn parse_body(body: &[u8], meter: &Meter) -> Result<Value> {
-    if body.trim_ascii().is_empty() {
-        return Ok(Map::new().into());
-    }
-    parse_object(body, meter)
-        .map(Value::Object)
-        .map_err(|error| match error.kind() {
-            ErrorKind::Malformed => Error::invalid(error.message()),
-            _ => error,
-        })
-}
 
 /// The refusal of a part of Qdrant that Elacsym lacks.
 pub(super) fn unsupported(subject: impl Display) -> Error {

@@ -17,7 +17,6 @@ mod text;
 mod updates;
 mod vector;
 
-pub use field::parse_body;
 pub use operation::{Operation, Request, describe_error, version};
 pub use query::{Form, Matrix, Reply};
 pub use updates::UpdateKind;

@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::collection::Collection;
 use super::field::Field;
@@ -10,7 +10,9 @@ use super::query::{self, Form, Matrix, Reply};
 use super::updates::{self, UpdateKind};
 use super::{aliases, settings};
 use crate::error::{Error, ErrorKind, Result};
+use crate::runtime::meter::Meter;
 use crate::service::{Action, Caller, Tenant};
+use crate::wire::json::reader::{parse_object, parse_object_of_records};
 
 /// The release of Qdrant whose interface is served. Clients warn if theirs is more than one minor version away.
 const INTERFACE_VERSION: &str = "1.19.0";
@@ -123,6 +125,23 @@ impl Operation {
             | Self::UpdateBatch => Action::Write,
             Self::Delete => Action::Manage,
         })
+    }
+
+    /// Parses the JSON body of the call; an empty body is an empty object. Errors: `InvalidRequest`; those of the meter.
+    pub fn parse_body(self, body: &[u8], meter: &Meter) -> Result<Value> {
+        if body.trim_ascii().is_empty() {
+            return Ok(Map::new().into());
+        }
+        let fields = match self {
+            Self::Update(_) | Self::UpdateBatch => parse_object_of_records(body, meter),
+            _ => parse_object(body, meter),
+        };
+        fields
+            .map(Value::Object)
+            .map_err(|error| match error.kind() {
+                ErrorKind::Malformed => Error::invalid(error.message()),
+                _ => error,
+            })
     }
 
     /// Makes the call, and returns the `result` of its reply. Errors and cancel safety: those of the service.

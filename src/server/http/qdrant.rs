@@ -315,7 +315,9 @@ impl Exchange<'_> {
         let waits = has_parameter(request.uri(), "wait=true");
         let payload = Payload::from_request(request, self.state).await?;
         let ((body, n_bytes), _reservation) = payload
-            .parse(|bytes, meter| Ok((qdrant::parse_body(bytes, meter)?, bytes.len() as u64)))
+            .parse(move |bytes, meter| {
+                Ok((operation.parse_body(bytes, meter)?, bytes.len() as u64))
+            })
             .await?;
         let result = operation
             .run(qdrant::Request {

@@ -175,3 +175,13 @@ async fn batch_has_no_limit_without_quotas() {
     .await;
     assert_eq!(reply.ok()["result"].as_array().map(Vec::len), Some(120));
 }
+
+#[tokio::test]
+async fn upsert_of_thousands_of_points_with_small_nested_payloads_is_accepted() {
+    let server = collection(json!({"tier": "enterprise"})).await;
+    let point = |id| json!({"id": id, "vector": [0.5, 1], "payload": {"page_content": "some text", "metadata": {"source": "a.txt", "page": id}}});
+    let upsert = json!({"points": Value::from_iter((0..8_000).map(point))});
+    send(&server, "PUT", "/points", upsert).await.ok();
+    let reply = send(&server, "POST", "/points/count", json!({})).await;
+    assert_eq!(reply.ok()["result"]["count"], 8_000);
+}

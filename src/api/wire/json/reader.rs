@@ -1,6 +1,6 @@
 //! JSON body parsing and its errors: 400 for invalid JSON, 422 with the field's path for a wrong shape.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -25,9 +25,15 @@ const INITIAL_LIST_CAPACITY: usize = 4;
 /// Upper bound on per-allocation overhead: header and rounding.
 pub(crate) const HEAP_BYTES: usize = 32;
 
-/// Size of a B-tree node: eleven keys and values, twelve edges, parent and length.
+/// Size of a key and a value in a B-tree node.
+const ENTRY_BYTES: usize = size_of::<String>() + size_of::<Value>();
+
+/// Capacity of a B-tree node.
+const NODE_ENTRIES: usize = 11;
+
+/// Size of a B-tree node: its entries, edges, parent and length.
 const NODE_BYTES: usize =
-    11 * (size_of::<String>() + size_of::<Value>()) + 12 * size_of::<usize>() + 16 + HEAP_BYTES;
+    NODE_ENTRIES * ENTRY_BYTES + (NODE_ENTRIES + 1) * size_of::<usize>() + 16 + HEAP_BYTES;
 
 /// Lower bound on keys per additional node: non-root nodes hold at least five, and one node in five is internal.
 const MIN_KEYS_PER_NODE: usize = 4;
@@ -43,6 +49,17 @@ pub(crate) fn list_bytes<T>(capacity: usize) -> usize {
         _ => capacity
             .saturating_mul(size_of::<T>())
             .saturating_add(HEAP_BYTES),
+    }
+}
+
+/// Upper bound on the growth of a map's nodes when a key is added to `n_keys` others.
+fn node_growth_bytes(n_keys: usize) -> usize {
+    match n_keys {
+        0 => NODE_BYTES,
+        1..NODE_ENTRIES => 0,
+        // The only node splits, and gets a parent.
+        NODE_ENTRIES => 2 * NODE_BYTES,
+        _ => NODE_BYTES / MIN_KEYS_PER_NODE,
     }
 }
 
@@ -64,6 +81,8 @@ pub(crate) struct Scope<'a> {
     path: RefCell<Vec<Step>>,
     refusal: RefCell<Option<Error>>,
     meter: &'a Meter,
+    /// The bytes charged for the nodes of maps, beyond their entries.
+    spare_node_bytes: Cell<usize>,
 }
 
 impl<'a> Scope<'a> {
@@ -73,6 +92,7 @@ impl<'a> Scope<'a> {
             path: RefCell::default(),
             refusal: RefCell::default(),
             meter,
+            spare_node_bytes: Cell::new(0),
         }
     }
 
@@ -392,11 +412,10 @@ impl<'de> Visitor<'de> for AnyValue<'_> {
                 if fields.contains_key(&name) {
                     return Err(self.0.refuse(duplicate_field_error(&name)));
                 }
-                let node = match fields.len() {
-                    0 => NODE_BYTES,
-                    _ => NODE_BYTES / MIN_KEYS_PER_NODE,
-                };
-                self.0.charge(node + name.len() + HEAP_BYTES)?;
+                let node_bytes = node_growth_bytes(fields.len());
+                self.0.charge(node_bytes + name.len() + HEAP_BYTES)?;
+                let spare_bytes = &self.0.spare_node_bytes;
+                spare_bytes.set(spare_bytes.get() + node_bytes - ENTRY_BYTES);
                 fields.insert(name, map.next_value_seed(self)?);
                 Ok(())
             })?;
@@ -478,6 +497,21 @@ pub(crate) fn parse_object(body: &[u8], meter: &Meter) -> Result<Map<String, Val
     let scope = Scope::new(meter);
     let tree = parse(body, &scope, AnyValue(&scope))?;
     meter.charge(TYPED_SIZE_FACTOR * meter.charged())?;
+    into_object(tree)
+}
+
+/// Like [`parse_object`], for a body of many small objects whose typed form keeps only their entries, in lists. The spare room
+/// in the tree's maps, which is most of such a tree, is charged only once.
+#[cfg(any(test, feature = "qdrant"))]
+pub(crate) fn parse_object_of_records(body: &[u8], meter: &Meter) -> Result<Map<String, Value>> {
+    let scope = Scope::new(meter);
+    let tree = parse(body, &scope, AnyValue(&scope))?;
+    let spare_bytes = scope.spare_node_bytes.get() as u64;
+    meter.charge(TYPED_SIZE_FACTOR * meter.charged().saturating_sub(spare_bytes))?;
+    into_object(tree)
+}
+
+fn into_object(tree: Value) -> Result<Map<String, Value>> {
     match tree {
         Value::Object(fields) => Ok(fields),
         other => Err(wrong_type("", &other, "a map")),

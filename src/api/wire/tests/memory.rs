@@ -7,10 +7,11 @@ use serde_json::Value;
 use super::batch_of as parse_write;
 use super::meter;
 use crate::error::ErrorKind;
+use crate::rows::json::to_raw;
 use crate::runtime::{MemoryBudget, Meter};
 use crate::types::document::{Document, RawValue};
 use crate::types::write::WriteBatch;
-use crate::wire::json::reader::{list_bytes, parse_object};
+use crate::wire::json::reader::{list_bytes, parse_object, parse_object_of_records};
 use crate::wire::namespace::schema::parse_schema_body;
 use crate::wire::query::body::parse_query;
 
@@ -38,6 +39,13 @@ fn of_value(value: &RawValue) -> usize {
         RawValue::Numbers { values, .. } => list_bytes::<f64>(values.capacity()),
         RawValue::Array(values) => {
             list_bytes::<RawValue>(values.capacity()) + values.iter().map(of_value).sum::<usize>()
+        }
+        RawValue::Object(entries) => {
+            let of_entry = |(name, value): &(std::sync::Arc<str>, RawValue)| {
+                list_bytes::<u8>(2 * size_of::<usize>() + name.len()) + of_value(value)
+            };
+            list_bytes::<(std::sync::Arc<str>, RawValue)>(entries.capacity())
+                + entries.iter().map(of_entry).sum::<usize>()
         }
         _ => 0,
     }
@@ -168,6 +176,31 @@ fn parsed_json_tree_is_charged_at_least_three_times_its_size() {
         println!(
             "{:5.1} times its bytes: {start}",
             charged_bytes as f64 / body.len() as f64
+        );
+    }
+}
+
+#[test]
+fn records_are_charged_for_their_tree_and_their_typed_form_and_not_far_more() {
+    let object = |n_keys: usize| {
+        let entries = Vec::from_iter((0..n_keys).map(|key| format!(r#""k{key}":"text""#)));
+        format!("{{{}}}", entries.join(","))
+    };
+    let nested =
+        r#"{"id":1,"vector":[0.5,1],"payload":{"page_content":"text","metadata":{"page":1}}}"#;
+    for record in [1, 2, 11, 12, 100]
+        .map(object)
+        .into_iter()
+        .chain([nested.to_owned()])
+    {
+        let body = format!(r#"{{"points":[{}]}}"#, repeat_joined(&record, 200));
+        let meter = meter();
+        let tree = Value::Object(parse_object_of_records(body.as_bytes(), &meter).expect("valid"));
+        let used_bytes = (of_tree(&tree) + of_value(&to_raw(&tree))) as u64;
+        let charged_bytes = meter.charged();
+        assert!(
+            (used_bytes..2 * used_bytes).contains(&charged_bytes),
+            "{record:.40}: {used_bytes} of {charged_bytes}"
         );
     }
 }
