@@ -11,14 +11,24 @@ use crate::s3_mock::S3Mock;
 
 /// Runs a command on the bucket `data` of the mock, with no other variables than these.
 async fn run(mock: &S3Mock, variables: &[(&str, &str)], words: &str) -> Output {
+    run_at("s3://data", mock, variables, words).await
+}
+
+async fn run_at(
+    storage_url: &str,
+    mock: &S3Mock,
+    variables: &[(&str, &str)],
+    words: &str,
+) -> Output {
     let folder = tempfile::tempdir().expect("a folder");
     let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
     command
         .args(words.split(' '))
+        // Only the flag makes a command open the bucket itself, and not call a server.
+        .args(["--storage-url", storage_url])
         .current_dir(folder.path())
         .env_clear()
         .envs([
-            ("ELACSYM_STORAGE__URL", "s3://data"),
             ("ELACSYM_STORAGE__ENDPOINT", mock.endpoint.as_str()),
             ("ELACSYM_STORAGE__ALLOW_HTTP", "true"),
             ("ELACSYM_STORAGE__INSTANCE_METADATA", "false"),
@@ -117,7 +127,6 @@ async fn second_bucket_is_refused_unless_a_virtual_hosted_endpoint_names_it() {
     let vault_endpoint = format!("{}/vault", mock.endpoint);
     let mut variables = vec![
         ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true"),
-        ("ELACSYM_STORAGE__URL", "s3://any-name"),
         ("ELACSYM_STORAGE__ENDPOINT", data_endpoint.as_str()),
         ("AWS_ENDPOINT_URL", data_endpoint.as_str()),
         ("AWS_ALLOW_HTTP", "true"),
@@ -125,12 +134,12 @@ async fn second_bucket_is_refused_unless_a_virtual_hosted_endpoint_names_it() {
     ];
     for words in ["backup create t", "import t s3://vault/rows.csv"] {
         assert_refused(
-            &run(&mock, &variables, words).await,
+            &run_at("s3://any-name", &mock, &variables, words).await,
             "bucket `vault` cannot be reached",
         );
     }
     variables.push(("ELACSYM_REMOTE__ENDPOINT", vault_endpoint.as_str()));
-    succeeded(run(&mock, &variables, "backup create t").await);
+    succeeded(run_at("s3://any-name", &mock, &variables, "backup create t").await);
     assert!(mock.count("vault/b/") > 0);
     assert_eq!(mock.count("data/b/"), 0);
 }
