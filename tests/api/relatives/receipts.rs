@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use elacsym::store::object::ObjectBucket;
-use elacsym::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use elacsym::store::{Bucket, open};
 use serde_json::{Value, json};
 
 use super::{ALL_OPTIONS, Story, assert_receipt, holders, of_ann, of_first_id};
 use crate::rig::Rig;
+use crate::s3_mock::S3Mock;
 use crate::stall::Stall;
 
 /// Gives `s` a snapshot and a backup from before its document became that of `ann`.
@@ -271,65 +269,25 @@ async fn damaged_snapshot_and_backup_are_unverified_and_do_not_stop_the_erasure(
     assert_receipt(&receipt, &[], &["backup s/bak?", "snapshot s/snap?"]);
 }
 
-/// A bucket that says that it has versioning.
-#[derive(Debug)]
-struct VersionedBucket(ObjectBucket);
-
-#[async_trait]
-impl Bucket for VersionedBucket {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        self.0.create(key, bytes).await
-    }
-
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.0.put(key, bytes).await
-    }
-
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        self.0.get(key).await
-    }
-
-    async fn get_range(
-        &self,
-        key: &str,
-        range: std::ops::Range<u64>,
-    ) -> Result<GetOutcome, StoreError> {
-        self.0.get_range(key, range).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: Option<usize>,
-    ) -> Result<Vec<ListEntry>, StoreError> {
-        self.0.list(prefix, start_after, limit).await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.0.delete(key).await
-    }
-
-    fn keeps_versions(&self) -> bool {
-        true
-    }
-
-    fn kind(&self) -> StoreKind {
-        self.0.kind()
-    }
-
-    fn url(&self) -> &str {
-        self.0.url()
-    }
-}
-
 #[tokio::test]
-async fn receipt_is_never_clean_in_a_bucket_with_versioning() {
-    let bucket = Arc::new(VersionedBucket(ObjectBucket::memory()));
-    let story = Story(Rig::on(bucket, |_| {}));
-    story.put("s", 1, "ann").await;
-    story.branch("b", "s").await;
-    let receipt = story.erase("s", of_ann(ALL_OPTIONS)).await;
-    assert_receipt(&receipt, &["snapshot b/merge-base"], &["backup s?"]);
-    assert!(receipt.to_string().contains("versioning"), "{receipt}");
+async fn receipt_is_never_clean_while_a_bucket_has_versioning() {
+    for versioned in [None, Some("data"), Some("vault")] {
+        let mock = S3Mock::start().await;
+        mock.store.lock().versioned_buckets.extend(versioned);
+        let bucket = open("s3://data", &mock.options()).await.expect("it opens");
+        let story = Story(Rig::on(bucket, |options| {
+            options.backup.url = Some("s3://vault".to_owned());
+            options.remote.same_provider = mock.options();
+            options.remote.other_provider = mock.options();
+        }));
+        story.put("s", 1, "ann").await;
+        story.back_up("s").await;
+        let remaining = Vec::from_iter(versioned.map(|_| "backup s?"));
+        for dropped in [&["backup s/bak"][..], &[]] {
+            let receipt = story.erase("s", of_ann(ALL_OPTIONS)).await;
+            assert_receipt(&receipt, dropped, &remaining);
+            let is_explained = receipt.to_string().contains("versioning");
+            assert_eq!(is_explained, versioned.is_some(), "{receipt}");
+        }
+    }
 }

@@ -86,9 +86,21 @@ impl Repository {
         Ok(())
     }
 
-    /// Forgets this bucket if the name has nothing left in it. Errors: `Unavailable`.
+    /// Whether the bucket has versioning. Only the response for an object tells, so this may read one of the name's. Errors: `Unavailable`.
+    pub(crate) async fn keeps_versions(&self) -> Result<bool> {
+        if self.url.is_some() && !self.bucket.keeps_versions() {
+            let prefix = path::erasure_prefix(&self.namespace);
+            for marker in self.bucket.list(&prefix, None, Some(1)).await? {
+                self.bucket.get(&marker.key).await?;
+            }
+        }
+        Ok(self.bucket.keeps_versions())
+    }
+
+    /// Forgets this bucket if the name has nothing left in it, not even as noncurrent versions. Errors: `Unavailable`.
     pub(super) async fn forget_empty_location(&self) -> Result<()> {
         if let Some(url) = self.url_to_record()
+            && !self.bucket.keeps_versions()
             && self.is_empty().await?
         {
             let key = ErasureMarker::location(url).key(&self.namespace);

@@ -131,11 +131,9 @@ impl<'a> Survey<'a> {
         for name in self.family.names() {
             let markers = self.family.markers_of(name);
             for location in (self.family.locations.of_name(self.shared, name, markers)).await? {
-                findings.extend(self.search_location(name, &location).await?);
-                let bucket = location.repository.as_ref().map(|found| found.bucket());
-                if bucket.is_some_and(|bucket| bucket.keeps_versions())
-                    && versioned_urls.insert(location.url.clone())
-                {
+                let (backups, keeps_versions) = self.search_location(name, &location).await?;
+                findings.extend(backups);
+                if keeps_versions && versioned_urls.insert(location.url.clone()) {
                     let holder = self.backup_holder(name, None, &location);
                     let evidence = Evidence::doubtful(Doubt::ObjectVersions, false);
                     findings.push(evidence.into_finding(holder, Handle::Fixed, Vec::new()));
@@ -275,38 +273,38 @@ impl<'a> Survey<'a> {
         Rows::of_checkpoint(self.shared, bucket, &namespace.name, &checkpoint)
     }
 
+    /// Searches the backups of a name in one bucket. Also returns whether that bucket has versioning.
     async fn search_location(
         &self,
         name: &NamespaceName,
         location: &BackupLocation,
-    ) -> Result<Vec<Finding>> {
+    ) -> Result<(Vec<Finding>, bool)> {
         if let Some(repository) = &location.repository {
-            match self
-                .search_backups(repository.sibling(name), location)
-                .await
-            {
+            let repository = Arc::new(repository.sibling(name));
+            let search = async {
+                let findings = self.search_backups(&repository, location).await?;
+                Ok::<_, Error>((findings, repository.keeps_versions().await?))
+            };
+            match search.await {
                 Err(error) if !location.is_chosen => {
-                    tracing::warn!(namespace = %name, error = %error.chain(), "an erasure cannot search a bucket of backups");
+                    let marker = ErasureMarker::location(&location.url).key(name);
+                    tracing::warn!(namespace = %name, marker, error = %error.chain(), "an erasure cannot search a bucket of backups");
                 }
-                findings => return findings,
+                outcome => return outcome,
             }
         }
         let holder = self.backup_holder(name, None, location);
         let suspicions = self.suspect_lineage(name, Suspect::Location(&location.url));
         let evidence = Evidence::doubtful(Doubt::Unreachable, !self.ids.is_empty());
-        Ok(vec![evidence.into_finding(
-            holder,
-            Handle::Fixed,
-            suspicions,
-        )])
+        let finding = evidence.into_finding(holder, Handle::Fixed, suspicions);
+        Ok((vec![finding], false))
     }
 
     async fn search_backups(
         &self,
-        repository: Repository,
+        repository: &Arc<Repository>,
         location: &BackupLocation,
     ) -> Result<Vec<Finding>> {
-        let repository = Arc::new(repository);
         let name = repository.name();
         let list = repository.list().await?;
         let mut findings = Vec::new();
@@ -331,7 +329,7 @@ impl<'a> Survey<'a> {
             }
             let holder = self.backup_holder(name, Some(label), location);
             let handle = Handle::Backup {
-                repository: Arc::clone(&repository),
+                repository: Arc::clone(repository),
                 backup: *backup,
                 kinship,
                 is_chosen: location.is_chosen,
