@@ -1,6 +1,7 @@
 //! Maintenance and settings beside a second server, retained history and a failing store.
 
 mod fsck;
+mod turns;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

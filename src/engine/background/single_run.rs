@@ -1,30 +1,33 @@
 //! A single run over a bucket that does what the background loops would, for servers that have none.
 //!
-//! A run visits the namespaces that dirty hints name, and then sweeps over all. A sweep that runs out of time leaves its place in the
-//! bucket, for the next run. Runs may overlap with each other and with any server.
+//! Any work may outlast the run, so no kind of work waits for the end of another. The visits for dirty hints (`visit.rs`), the sweep
+//! over all names (`sweep.rs`) and the reaper run side by side. Merges, index builds and backfills (`long_work.rs`) compete with them
+//! for permits, so they begin afterwards, or at half time. Hints and long work are taken in random order, so that one namespace cannot
+//! be ahead of another in every run. Unfinished work leaves a hint. Runs may overlap with each other and with any server.
+
+mod long_work;
+mod sweep;
+mod visit;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 
+use futures::future::{join, join3};
 use futures::stream::{self, StreamExt};
 
+use self::long_work::LongWork;
 use super::Jobs;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::{dirty, path};
-use crate::history::backup::Backups;
-use crate::maintain::erasure::meet_deadline;
-use crate::maintain::{self, FlushOutcome};
-use crate::namespace::{Namespace, flushed_seq_if_dirty};
+use crate::maintain;
 use crate::runtime::clock::within_ms;
 use crate::types::lock::Mutex;
 use crate::types::{NamespaceId, NamespaceName};
-use crate::write::expiry;
 use crate::{boxed, store};
 
-/// Names per listing.
-const NAMES_PER_PAGE: usize = 500;
-/// Namespaces visited at once. Their merges and builds still take turns.
-const VISITS_AT_ONCE: usize = 8;
+/// Namespaces that each kind of work handles at once. Their merges and builds still take turns.
+const NAMESPACES_AT_ONCE: usize = 8;
 /// Hints read or deleted at once.
 const HINT_CONCURRENCY: usize = 32;
 
@@ -40,7 +43,7 @@ pub struct RunOptions {
 /// The work of a run.
 #[derive(Debug, Default)]
 pub struct RunReport {
-    /// Namespaces whose due work was done.
+    /// Namespaces whose purges, flush, erasure, garbage collection and backup were done.
     pub namespaces: u64,
     /// Tails that were flushed.
     pub flushes: u64,
@@ -52,37 +55,35 @@ pub struct RunReport {
     pub has_swept: bool,
     /// Whether work was left at the time limit.
     pub is_out_of_time: bool,
-    /// The namespaces whose work failed.
+    /// The namespaces whose work failed, each with its first error.
     pub failures: Vec<(NamespaceName, Error)>,
+    /// The namespaces with a backfill that must wait, such as for its provider or its quota, and that the next run takes up.
+    pub waiting_backfills: Vec<NamespaceName>,
+    /// The reasons for which deleted values may have outlived the erasure deadline.
+    pub missed_deadlines: Vec<Error>,
+}
+
+/// A kind of work that a run may leave unfinished in a namespace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum WorkKind {
+    Visit,
+    Merges,
+    Backfills,
 }
 
 /// A run in progress.
 struct Run<'a> {
     jobs: &'a Jobs,
-    deadline_ms: u64,
+    /// The time limit, on the monotonic clock.
+    ends_at_ms: u64,
     report: Mutex<RunReport>,
-    /// The names that it has begun to visit for a hint.
-    hinted_names: BTreeSet<NamespaceName>,
-}
-
-/// The work in one namespace.
-#[derive(Default)]
-struct Visit {
-    flushes: u64,
-    merges: u64,
-    deleted_objects: u64,
-    /// Whether rows have arrived that no later hint need name.
-    is_dirty: bool,
-}
-
-/// The state in which a visit leaves a namespace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum VisitOutcome {
-    /// Without unflushed rows, or gone.
-    Flushed,
-    /// With new rows, or with work that has failed.
-    Dirty,
-    OutOfTime,
+    /// The names whose visits have begun, for a hint or in the sweep.
+    visited_names: Mutex<BTreeSet<NamespaceName>>,
+    /// The work that needs a hint for the next run if this run ends now.
+    unfinished_work: Mutex<BTreeMap<(NamespaceName, WorkKind), NamespaceId>>,
+    /// The namespaces in which a visit found erasure due, more than a deadline after the last round.
+    overdue_names: Mutex<BTreeSet<NamespaceName>>,
+    long_work: Mutex<LongWork>,
 }
 
 impl Jobs {
@@ -92,72 +93,97 @@ impl Jobs {
     #[boxed]
     pub async fn run_once(&self, options: RunOptions) -> Result<RunReport> {
         let shared = &self.shared;
-        let mut run = Run {
+        let began_ms = shared.clock.monotonic_ms();
+        // Before any visit, which must see the writes that a spent hint stands for.
+        let (spent_keys, hinted_names) = read_hints(&*shared.bucket).await?;
+        let hinted_work = hinted_names
+            .iter()
+            .map(|(id, name)| ((name.clone(), WorkKind::Visit), *id));
+        let run = Run {
             jobs: self,
-            deadline_ms: shared
-                .clock
-                .monotonic_ms()
-                .saturating_add(options.time_limit_ms),
+            ends_at_ms: began_ms.saturating_add(options.time_limit_ms),
             report: Mutex::default(),
-            hinted_names: BTreeSet::new(),
+            visited_names: Mutex::default(),
+            unfinished_work: Mutex::new(hinted_work.collect()),
+            overdue_names: Mutex::default(),
+            long_work: Mutex::default(),
         };
-        run.follow_hints().await?;
-        let check_ms = shared
-            .options
-            .erasure_deadline
-            .map(|deadline| deadline.check_interval_ms());
-        run.sweep(options.sweep_interval_ms.min(check_ms.unwrap_or(u64::MAX)))
-            .await?;
-        if shared.options.gc.enabled {
-            let catalog = Arc::clone(&self.catalog);
-            let reaping = run.in_time(async move { catalog.reap(false).await }).await;
-            run.report.lock().deleted_objects +=
-                reaping.transpose()?.map_or(0, |report| report.objects);
-        }
+        let hinted_names = hinted_names.into_values().collect();
+        let outcome = run.work(hinted_names, options.sweep_interval_ms).await;
+        let unfinished_work = run.unfinished_work.into_inner().into_iter();
+        let unfinished_names = unfinished_work.map(|((name, _), id)| (id, name));
+        shared.put_dirty_hints(unfinished_names.collect()).await?;
+        maintain::delete_objects(&*shared.bucket, spent_keys, HINT_CONCURRENCY).await?;
+        outcome?;
         Ok(run.report.into_inner())
     }
-
-    /// Does all that is due in one namespace. The cheap and urgent steps come first.
-    #[boxed]
-    async fn visit(&self, name: &NamespaceName) -> Result<Visit> {
-        let (options, mut visit) = (&self.shared.options, Visit::default());
-        let Some(namespace) = self.catalog.peek(name).await? else {
-            return Ok(visit);
-        };
-        if options.maintenance_ms > 0 {
-            expiry::maintain_hidden(&namespace).await?;
-        }
-        visit.flushes += flush_if_dirty(&namespace).await?;
-        visit.merges = maintain::merge_and_index(&namespace).await?;
-        if let Some(deadline) = options.erasure_deadline {
-            meet_deadline(&namespace, deadline).await?;
-        }
-        if options.gc.enabled {
-            visit.deleted_objects = maintain::collect(&namespace, false).await?.objects;
-        }
-        Backups::new(&self.catalog)
-            .back_up_if_scheduled(name)
-            .await?;
-        if self.finish_backfills(&namespace).await {
-            visit.flushes += flush_if_dirty(&namespace).await?;
-        }
-        // A writer that has not seen the flush writes no new hint. The flush's own commit has brought such writes into the view.
-        visit.is_dirty = flushed_seq_if_dirty(&namespace.view()).is_some();
-        Ok(visit)
-    }
-}
-
-async fn flush_if_dirty(namespace: &Arc<Namespace>) -> Result<u64> {
-    if flushed_seq_if_dirty(&namespace.view()).is_none() {
-        return Ok(0);
-    }
-    Ok(matches!(maintain::flush(namespace).await?, FlushOutcome::Done(_)).into())
 }
 
 impl Run<'_> {
+    /// Gives each kind of work its turn.
+    #[boxed]
+    async fn work(&self, hinted_names: Vec<NamespaceName>, sweep_interval_ms: u64) -> Result<()> {
+        let urgent_work = join3(
+            self.visit_hinted(hinted_names),
+            self.sweep(sweep_interval_ms),
+            self.reap(),
+        );
+        let mut urgent_work = pin!(urgent_work);
+        let outcomes = match within_ms(self.remaining_ms() / 2, &mut urgent_work).await {
+            Some(outcomes) => outcomes,
+            None => join(urgent_work, self.do_long_work()).await.0,
+        };
+        self.do_long_work().await;
+        let ((), sweep_outcome, reap_outcome) = outcomes;
+        if let Some(sweep_age) = sweep_outcome? {
+            self.check_sweep_age(sweep_age);
+        }
+        reap_outcome
+    }
+
+    async fn visit_hinted(&self, mut names: Vec<NamespaceName>) {
+        self.shuffle(&mut names);
+        let visit = |name: NamespaceName| async move {
+            self.visit(&name).await;
+        };
+        let visits = stream::iter(names).for_each_concurrent(NAMESPACES_AT_ONCE, visit);
+        visits.await;
+    }
+
+    /// Removes the deleted namespaces whose undelete period is over.
+    async fn reap(&self) -> Result<()> {
+        let options = &self.jobs.shared.options;
+        if !options.gc.enabled {
+            return Ok(());
+        }
+        let catalog = Arc::clone(&self.jobs.catalog);
+        let reaping = self.in_time(async move { catalog.reap_with_failures(false).await });
+        let Some((reap_report, failures)) = reaping.await.transpose()? else {
+            return Ok(());
+        };
+        let mut report = self.report.lock();
+        report.deleted_objects += reap_report.objects;
+        for (id, error) in failures {
+            // A revoked key makes the values unreadable, and only its owner can enable it again.
+            if options.erasure_deadline.is_some() && error.code() != Code::EncryptionKeyUnavailable
+            {
+                let subject = format!("deleted namespace {id} was not removed");
+                report.missed_deadlines.push(error.within(&subject));
+            }
+        }
+        Ok(())
+    }
+
+    fn shuffle<T>(&self, items: &mut [T]) {
+        items.sort_by_cached_key(|_| self.jobs.shared.entropy.next_u128());
+    }
+
     fn remaining_ms(&self) -> u64 {
+        if self.report.lock().is_out_of_time {
+            return 0;
+        }
         let now_ms = self.jobs.shared.clock.monotonic_ms();
-        self.deadline_ms.saturating_sub(now_ms)
+        self.ends_at_ms.saturating_sub(now_ms)
     }
 
     /// Runs work on a task of its own, which can give up its claims when the engine drains. `None` at the time limit.
@@ -173,109 +199,33 @@ impl Run<'_> {
         outcome
     }
 
-    async fn visit(&self, name: NamespaceName) -> VisitOutcome {
-        let (jobs, visited_name) = (self.jobs.clone(), name.clone());
-        let outcome = self
-            .in_time(async move { jobs.visit(&visited_name).await })
-            .await;
-        let mut report = self.report.lock();
-        match outcome {
-            None => VisitOutcome::OutOfTime,
-            Some(Ok(visit)) => {
-                report.namespaces += 1;
-                report.flushes += visit.flushes;
-                report.merges += visit.merges;
-                report.deleted_objects += visit.deleted_objects;
-                match visit.is_dirty {
-                    true => VisitOutcome::Dirty,
-                    false => VisitOutcome::Flushed,
+    /// Runs one step of the work in a namespace, and reports its failure. `None` if the step has failed or is out of time.
+    ///
+    /// A namespace that was deleted meanwhile has no work, so its steps give their default.
+    async fn step<T: Default + Send + 'static>(
+        &self,
+        name: &NamespaceName,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Option<T> {
+        match self.in_time(work).await? {
+            Ok(value) => Some(value),
+            Err(error) if error.code() == Code::NamespaceNotFound => Some(T::default()),
+            Err(error) => {
+                let failures = &mut self.report.lock().failures;
+                if failures.iter().all(|(failed_name, _)| failed_name != name) {
+                    failures.push((name.clone(), error));
                 }
-            }
-            Some(Err(error)) if error.code() == Code::NamespaceNotFound => VisitOutcome::Flushed,
-            Some(Err(error)) => {
-                report.failures.push((name, error));
-                VisitOutcome::Dirty
+                None
             }
         }
     }
 
-    /// Visits the namespaces that hints name, and replaces those hints by one for what is left.
-    async fn follow_hints(&mut self) -> Result<()> {
-        let shared = &self.jobs.shared;
-        let (keys, names) = read_hints(&*shared.bucket).await?;
-        let this = &*self;
-        let visit = |(id, name): (NamespaceId, NamespaceName)| async move {
-            (this.visit(name.clone()).await != VisitOutcome::Flushed).then_some((id, name))
-        };
-        let visits = stream::iter(names.clone())
-            .map(visit)
-            .buffered(VISITS_AT_ONCE);
-        let unfinished: Vec<Option<_>> = visits.collect().await;
-        shared
-            .put_dirty_hints(unfinished.into_iter().flatten().collect())
-            .await?;
-        maintain::delete_objects(&*shared.bucket, keys, HINT_CONCURRENCY).await?;
-        self.hinted_names = names.into_values().collect();
-        Ok(())
+    fn mark_unfinished(&self, name: &NamespaceName, kind: WorkKind, id: NamespaceId) {
+        self.unfinished_work.lock().insert((name.clone(), kind), id);
     }
 
-    /// Goes on with an unfinished sweep, or begins one if the last has ended `interval_ms` ago.
-    async fn sweep(&self, interval_ms: u64) -> Result<()> {
-        let (shared, catalog) = (&self.jobs.shared, &self.jobs.catalog);
-        let stored = shared.bucket.get(path::SWEEP).await?.found();
-        let text = stored
-            .as_ref()
-            .and_then(|stored| str::from_utf8(&stored.bytes).ok());
-        let now = stored.as_ref().and_then(|stored| stored.store_date);
-        let now = now.unwrap_or_else(|| shared.clock.now());
-        let ended_at = text.and_then(|text| text.strip_prefix("ended ")?.parse::<i64>().ok());
-        if ended_at.is_some_and(|ended_at| now.0.abs_diff(ended_at) < interval_ms) {
-            return Ok(());
-        }
-        let mut place =
-            text.and_then(|text| NamespaceName::parse(text.strip_prefix("after ")?).ok());
-        let mut is_first_page = true;
-        while self.remaining_ms() > 0 {
-            let page = catalog.list("", place.as_ref(), NAMES_PER_PAGE).await?;
-            // One namespace that takes too long must not keep every run from those after it.
-            let n_given_up = usize::from(is_first_page && self.remaining_ms() > 0);
-            is_first_page = false;
-            let Some(n_done) = self.visit_page(&page.names).await else {
-                place = page.next_after;
-                if place.is_some() {
-                    continue;
-                }
-                self.report.lock().has_swept = true;
-                return self.put_place(format!("ended {}", now.0)).await;
-            };
-            place = match n_done.max(n_given_up) {
-                0 => place,
-                n_passed if n_passed == page.names.len() => page.next_after,
-                n_passed => page.names.get(n_passed - 1).cloned(),
-            };
-            break;
-        }
-        self.report.lock().is_out_of_time = true;
-        match place {
-            Some(name) => self.put_place(format!("after {name}")).await,
-            None => Ok(shared.bucket.delete(path::SWEEP).await?),
-        }
-    }
-
-    /// Visits the namespaces that no hint has named. Returns the position of the first that the time limit has cut short, if any.
-    async fn visit_page(&self, names: &[NamespaceName]) -> Option<usize> {
-        let visit = |(position, name): (usize, NamespaceName)| async move {
-            let is_hinted = self.hinted_names.contains(&name);
-            (!is_hinted && self.visit(name).await == VisitOutcome::OutOfTime).then_some(position)
-        };
-        let visits = stream::iter(names.iter().cloned()).enumerate().map(visit);
-        let positions: Vec<Option<usize>> = visits.buffer_unordered(VISITS_AT_ONCE).collect().await;
-        positions.into_iter().flatten().min()
-    }
-
-    async fn put_place(&self, text: String) -> Result<()> {
-        let bucket = &self.jobs.shared.bucket;
-        Ok(bucket.put(path::SWEEP, text.into()).await?)
+    fn mark_finished(&self, name: &NamespaceName, kind: WorkKind) {
+        self.unfinished_work.lock().remove(&(name.clone(), kind));
     }
 }
 

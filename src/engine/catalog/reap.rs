@@ -13,7 +13,7 @@ use super::lifecycle::drop_unnamed;
 use super::name::{self, NameBinding};
 use super::registry::begin_empty_log;
 use crate::boxed;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::path;
 use crate::format::record::{self, Genesis};
 use crate::lsm::erasure::{self, ErasureStep};
@@ -74,8 +74,17 @@ impl Catalog {
     }
 
     /// Runs one pass over the markers, oldest first. With `dry_run`, only counts.
-    #[boxed]
     pub(crate) async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
+        Ok(self.reap_with_failures(dry_run).await?.0)
+    }
+
+    /// Like `reap`, and also returns the incarnations that an error has kept from being removed.
+    #[boxed]
+    pub(crate) async fn reap_with_failures(
+        &self,
+        dry_run: bool,
+    ) -> Result<(ReapReport, Vec<(NamespaceId, Error)>)> {
+        let mut failures = Vec::new();
         let bucket = &self.shared.bucket;
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
         let mut report = ReapReport::default();
@@ -88,7 +97,7 @@ impl Catalog {
             );
             let listing = listing.await?;
             if listing.is_empty() {
-                return Ok(report);
+                return Ok((report, failures));
             }
             let now = self.shared.store_time_or_own().await?;
             for object in &listing {
@@ -128,6 +137,7 @@ impl Catalog {
                         self.shared.metrics.gc.failures_total.inc();
                         self.shared.report_damage(&error);
                         tracing::warn!(namespace_id = %id, error = %error.chain(), "dropped namespace was not removed");
+                        failures.push((id, error));
                     }
                 }
             }
@@ -135,7 +145,7 @@ impl Catalog {
                 Some(last_marker) if listing.len() == MARKERS_PER_REQUEST => {
                     start_after = Some(last_marker.key.clone())
                 }
-                _ => return Ok(report),
+                _ => return Ok((report, failures)),
             }
         }
     }

@@ -138,7 +138,7 @@ pub(super) fn expired_compaction_claims(namespace: &Namespace, state: &State) ->
 
 /// Aborts the claims of merges and builds whose entries are far older than their work can take. A process that lives for less
 /// than a claim's timeout would never see it expire.
-pub(super) async fn abort_old_claims(namespace: &Arc<Namespace>, state: &State) -> Result<()> {
+pub(crate) async fn abort_old_claims(namespace: &Arc<Namespace>, state: &State) -> Result<()> {
     for (claim, kind) in &state.claims {
         let work_ms = match kind {
             ClaimKind::Flush | ClaimKind::Write => continue,

@@ -18,6 +18,8 @@ use crate::runtime::shutdown::listen_for_signals;
 
 /// The end of the time limit, in which unfinished work gives up its claims, milliseconds. At most a fifth of the limit.
 const WIND_DOWN_MS_MAX: u64 = 5_000;
+/// The words with which a server logs the same condition.
+const MISSED_DEADLINE: &str = "erasure is behind its deadline";
 
 #[derive(Debug, Args)]
 pub(super) struct MaintainArgs {
@@ -42,7 +44,7 @@ fn to_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Runs once over the bucket. Errors: the store's; the first of those of single namespaces, after all others are done.
+/// Runs once over the bucket. Errors: the store's; after all other work, the first failure of a namespace or a missed erasure deadline.
 pub(super) fn maintain(args: &MaintainArgs) -> Result<()> {
     let mut settings = args.settings.load(&[])?;
     // No job may start that the run does not wait for.
@@ -85,11 +87,7 @@ async fn run(settings: &Settings, args: &MaintainArgs) -> Result<()> {
             engine.fleet().delete_old_statuses().await?;
         }
         print_report(&report);
-        let mut failures = report.failures.into_iter();
-        let first_failure = failures.find(|(_, error)| !is_revoked(error));
-        first_failure.map_or(chores, |(name, error)| {
-            Err(error.within(&format!("namespace `{name}`")))
-        })
+        first_failure(report).map_or(chores, Err)
     };
     let outcome = tokio::select! {
         biased;
@@ -99,6 +97,15 @@ async fn run(settings: &Settings, args: &MaintainArgs) -> Result<()> {
     engine.finish().await;
     tenancy.finish().await;
     outcome
+}
+
+fn first_failure(report: RunReport) -> Option<Error> {
+    let mut failures = report.failures.into_iter();
+    if let Some((name, error)) = failures.find(|(_, error)| !is_revoked(error)) {
+        return Some(error.within(&format!("namespace `{name}`")));
+    }
+    let missed_deadline = report.missed_deadlines.into_iter().next();
+    missed_deadline.map(|error| error.within(MISSED_DEADLINE))
 }
 
 /// A customer who revokes a key is no failure of the job.
@@ -114,6 +121,12 @@ fn print_report(report: &RunReport) {
             "failed"
         };
         println!("{name}: {verdict}: {}", error.chain());
+    }
+    for name in &report.waiting_backfills {
+        println!("{name}: a backfill waits for the next run");
+    }
+    for error in &report.missed_deadlines {
+        println!("{MISSED_DEADLINE}: {}", error.chain());
     }
     let ending = match (report.is_out_of_time, report.has_swept) {
         (true, _) => "; out of time, the next run goes on",

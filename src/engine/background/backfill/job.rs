@@ -135,18 +135,53 @@ impl<'a> BackfillJob<'a> {
         }
     }
 
-    /// Marks the backfill as failed, or waits until the next attempt is due or a user asks for it.
-    async fn recover(&mut self, error: &Error) {
+    /// Works until the backfill no longer runs, or must wait for its provider, its quota or another server.
+    pub(super) async fn run_until_wait(mut self) {
+        // There is no time to watch another server first. The first batch shows whether one is at work.
+        self.must_watch = false;
+        while self.is_running() {
+            let place = self.places.take(&self.namespace.name, self.is_failing());
+            let _place = place.await;
+            match self.take_turn().await {
+                Ok(0) => {}
+                Ok(_pause_ms) => return,
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    return self.catalog.forget(&self.namespace);
+                }
+                Err(error) => {
+                    if !self.fail_if_lasting(&error).await {
+                        self.show_wait(&error, "for the next run of `elacsym maintain`")
+                            .await;
+                    }
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Logs the error of a turn, and marks the backfill as failed if the error would recur. Returns whether it is marked.
+    async fn fail_if_lasting(&self, error: &Error) -> bool {
         tracing::warn!(namespace = %self.namespace.name, attribute = self.target, error = error.chain(), "backfill interrupted");
         maintain::consider_repair(&self.namespace, error);
         let failure = Backfill::Failed(error.message().to_owned());
-        if pace::is_lasting(error) && self.end(Some(failure)).await.is_ok() {
+        pace::is_lasting(error) && self.end(Some(failure)).await.is_ok()
+    }
+
+    /// Lists the backfill with the error after which it waits. Returns whether that has succeeded.
+    async fn show_wait(&self, error: &Error, duration: &str) -> bool {
+        let reason = format!("{}; waiting {duration}", error.message());
+        self.show_error(Some(&reason)).await.is_ok()
+    }
+
+    /// Marks the backfill as failed, or waits until the next attempt is due or a user asks for it.
+    async fn recover(&mut self, error: &Error) {
+        if self.fail_if_lasting(error).await {
             return;
         }
         self.n_failures += 1;
         let wait_ms = pace::wait_ms(self.n_failures, error);
-        let reason = format!("{}; waiting {} s", error.message(), wait_ms.div_ceil(1_000));
-        let is_shown = self.show_error(Some(&reason)).await.is_ok();
+        let duration = format!("{} s", wait_ms.div_ceil(1_000));
+        let is_shown = self.show_wait(error, &duration).await;
         for _ in 0..wait_ms.div_ceil(POLL_MS) {
             sleep_ms(POLL_MS).await;
             let state = Arc::clone(&self.namespace.view().state);

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures::future::{Either, select};
+use futures::future::{Either, join_all, select};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use self::job::{BackfillJob, running_backfills};
@@ -56,17 +56,31 @@ impl Jobs {
         }
     }
 
-    /// Runs the backfills of one namespace until they end or the engine drains. Returns whether it had any.
-    pub(super) async fn finish_backfills(&self, namespace: &Arc<Namespace>) -> bool {
-        let (view, places, mut has_run) = (namespace.view(), Places::new(), false);
-        for (target, embedding) in running_backfills(&view.state) {
-            if self.shared.models.embedder(&embedding.model).is_ok() {
-                let job = BackfillJob::new(&self.catalog, &places, Arc::clone(namespace), target);
-                select(pin!(self.shared.shutdown.triggered()), pin!(job.run())).await;
-                has_run = true;
-            }
+    /// The attributes whose backfills are running in a namespace, with a model that this node has.
+    fn backfill_targets(&self, namespace: &Namespace) -> Vec<String> {
+        running_backfills(&namespace.view().state)
+            .filter(|(_, embedding)| self.shared.models.embedder(&embedding.model).is_ok())
+            .map(|(target, _)| target.to_owned())
+            .collect()
+    }
+
+    /// Whether this node can work on a backfill in a namespace.
+    pub(super) fn has_backfills(&self, namespace: &Namespace) -> bool {
+        !self.backfill_targets(namespace).is_empty()
+    }
+
+    /// Runs the backfills of one namespace side by side, each until it ends or must wait. Returns whether any is left.
+    #[boxed]
+    pub(super) async fn advance_backfills(&self, namespace: &Arc<Namespace>) -> bool {
+        let places = Places::new();
+        let mut jobs = Vec::new();
+        for target in self.backfill_targets(namespace) {
+            let job = BackfillJob::new(&self.catalog, &places, Arc::clone(namespace), &target);
+            jobs.push(job.run_until_wait());
         }
-        has_run
+        let drain = self.shared.shutdown.triggered();
+        select(pin!(drain), pin!(join_all(jobs))).await;
+        self.has_backfills(namespace)
     }
 
     async fn run_backfills(&self) {
@@ -75,15 +89,14 @@ impl Jobs {
         let mut started = BTreeSet::new();
         loop {
             for namespace in self.catalog.open_namespaces() {
-                for (target, embedding) in running_backfills(&namespace.view().state) {
-                    let key = (namespace.id(), target.to_owned());
-                    let has_model = self.shared.models.embedder(&embedding.model).is_ok();
-                    if has_model && started.insert(key.clone()) {
+                for target in self.backfill_targets(&namespace) {
+                    let key = (namespace.id(), target.clone());
+                    if started.insert(key.clone()) {
                         let job = BackfillJob::new(
                             &self.catalog,
                             &places,
                             Arc::clone(&namespace),
-                            target,
+                            &target,
                         );
                         jobs.push(async move { (job.run().await, key).1 });
                     }
