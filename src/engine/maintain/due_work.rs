@@ -8,14 +8,6 @@ use super::vector_index::{BuildReason, build_due_indexes};
 use crate::error::Result;
 use crate::namespace::{CompactionScope, Namespace};
 
-/// Whether `merge_and_index` has work in the cached view.
-pub(crate) fn needs_merge_or_index(namespace: &Namespace) -> bool {
-    let view = namespace.view();
-    namespace.due_compaction(&view).is_some()
-        || view.lacks_index()
-        || view.needs_vector_index(&namespace.shared.options)
-}
-
 /// Runs the merges and the index builds that are due, except those that others have claimed. Returns the number of merges.
 ///
 /// Errors: as `compact`. Cancel safe when run on its own task.

@@ -45,7 +45,7 @@ pub(crate) use self::commit::{append_plain, commit_in_lifecycle, commit_notes, c
 pub use self::compact::CompactionReport;
 pub(crate) use self::compact::{CompactionPause, compact, pause_compactions, rewrite};
 pub(crate) use self::delete::delete_objects;
-pub(crate) use self::due_work::{merge_and_index, needs_merge_or_index};
+pub(crate) use self::due_work::merge_and_index;
 pub use self::flush::FlushOutcome;
 pub(crate) use self::flush::{
     flush, flush_and_hold, flush_at_exit, flush_for_status_poll, flush_soon, flush_unless_running,

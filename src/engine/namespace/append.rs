@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
+use super::dirty::may_leave_long_work;
 use super::due::DueAfterCommit;
 use super::guard::LogGuard;
 use super::handle::Namespace;
@@ -54,9 +55,10 @@ impl LogGuard<'_> {
         if self.catch_up_after_clearing().await? || self.await_turn().await? {
             return Ok((AppendAttempt::Again, due_work));
         }
-        // Other entries add no rows, so a hint for them would only cost a visit.
+        // Only these entries give `elacsym maintain` work. A hint for another would only cost a visit.
         let needs_hint =
             matches!(entry, Entry::Write(_)) && !namespace.shared.works_in_background();
+        let may_leave_work = may_leave_long_work(&entry) && !namespace.shared.works_in_background();
         let mut log = self.take().await?;
         let began_us = namespace.shared.clock.monotonic_us();
         let (from_seq, anchor) = (log.state.seq.next(), log.state.anchor());
@@ -125,7 +127,11 @@ impl LogGuard<'_> {
                 return Err(error);
             }
         };
-        if needs_hint {
+        let leaves_work = may_leave_work && matches!(attempt, AppendAttempt::Committed(..));
+        if leaves_work {
+            namespace.note_long_work();
+        }
+        if needs_hint || leaves_work {
             namespace.shared.publish_dirty_notes().await;
         }
         Ok((attempt, due_work))

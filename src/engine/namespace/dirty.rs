@@ -1,7 +1,8 @@
 //! Tracking of unflushed rows.
 //!
 //! Commits note the namespaces in which they leave unflushed rows. The finder (`src/engine/background/`) publishes these notes as
-//! dirty hints. A node that scales to zero has no finder, and publishes them before it answers.
+//! dirty hints. A node that scales to zero has no finder, and publishes them before it answers. It also notes the backfills,
+//! index builds and merges that it leaves to `elacsym maintain`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -14,7 +15,9 @@ use crate::boxed;
 use crate::error::Result;
 use crate::format::dirty::{self, DirtyHint, DirtyNamespace};
 use crate::format::path::{self, DirtyKey};
+use crate::lsm::Entry;
 use crate::lsm::state::Lifecycle;
+use crate::types::embedding::Backfill;
 use crate::types::{NamespaceId, NamespaceName, WalSeq, limits};
 
 const HOUR_MS: i64 = 60 * 60 * 1_000;
@@ -22,6 +25,20 @@ const HOUR_MS: i64 = 60 * 60 * 1_000;
 /// Returns the view's flushed seq if it has unflushed rows.
 pub(crate) fn flushed_seq_if_dirty(view: &View) -> Option<WalSeq> {
     (view.state.life == Lifecycle::Live && view.tail.is_touched()).then_some(view.state.flushed_seq)
+}
+
+/// Whether an entry can make a backfill, an index build or a merge due without adding unflushed rows.
+///
+/// A branch, a copy and a restore under a new name each end with a `Configure`.
+pub(super) fn may_leave_long_work(entry: &Entry) -> bool {
+    match entry {
+        Entry::Write(write) => write.schema.is_some() || write.load.is_some(),
+        Entry::Schema { .. }
+        | Entry::Configure { .. }
+        | Entry::Restore { .. }
+        | Entry::Undrop { .. } => true,
+        _ => false,
+    }
 }
 
 impl NodeState {
@@ -101,6 +118,20 @@ impl Namespace {
         if self.dirty.noted_seq.swap(next_seq, Ordering::AcqRel) == next_seq {
             return;
         }
+        self.add_note(flushed_seq);
+    }
+
+    /// Records that a backfill, an index build or a merge is due, if one is. Makes no store requests.
+    pub(super) fn note_long_work(&self) {
+        let view = self.view();
+        let is_backfilling = (view.schema.embeddings())
+            .any(|(_, embedding)| embedding.backfill == Some(Backfill::Running));
+        if view.state.life == Lifecycle::Live && (is_backfilling || self.needs_merge_or_index()) {
+            self.add_note(view.state.flushed_seq);
+        }
+    }
+
+    fn add_note(&self, flushed_seq: WalSeq) {
         let now = self.shared.clock.monotonic_ms();
         let note = DirtyNote {
             name: self.name.clone(),

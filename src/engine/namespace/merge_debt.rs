@@ -15,6 +15,14 @@ impl Namespace {
         due_compaction.filter(|_| !self.compactor.is_paused())
     }
 
+    /// Whether a merge or an index build is due in the cached view.
+    pub(crate) fn needs_merge_or_index(&self) -> bool {
+        let view = self.view();
+        self.due_compaction(&view).is_some()
+            || view.lacks_index()
+            || view.needs_vector_index(&self.shared.options)
+    }
+
     /// Recomputes the merge debt of a view and updates the gauge.
     pub(crate) fn update_debt(&self, view: &View) {
         let debt = match view.state.life {

@@ -254,6 +254,55 @@ async fn flush_that_outlasts_every_run_stops_no_other_work_and_misses_its_own_de
     assert!(report.missed_deadlines.is_empty() && report.flushes == 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn backfill_that_begins_or_resumes_without_a_write_needs_no_sweep() {
+    let mut deployment = Deployment::new();
+    deployment.create("t", 1).await;
+    let check_next_run = async |deployment: &mut Deployment, name: &str| {
+        assert_eq!(deployment.embedding(name).await["backfill"], "running");
+        let report = maintain(&mut deployment.rig).await;
+        assert!(!report.has_swept, "{report:?}");
+        assert_eq!(deployment.embedding(name).await["backfill"], "complete");
+        // The backfill's own writes have left a hint.
+        maintain(&mut deployment.rig).await;
+        assert_eq!(maintain(&mut deployment.rig).await.namespaces, 0);
+    };
+    assert!(maintain(&mut deployment.rig).await.has_swept);
+    deployment.add_embedding("t").await;
+    let snapshot = json!({"name": "running"});
+    deployment.rig.ok("POST", "snapshots", snapshot).await;
+    check_next_run(&mut deployment, "t").await;
+
+    deployment.rig.post("snapshots/running/restore").await;
+    check_next_run(&mut deployment, "t").await;
+
+    deployment.rig.post("snapshots/running/restore").await;
+    let branch = json!({"branch_from_namespace": "t"});
+    deployment.rig.write_to("b", branch).await;
+    let path = "embeddings/embed_text";
+    let pause = json!({"backfill": "paused"});
+    deployment.rig.ok("PATCH", path, pause).await;
+    check_next_run(&mut deployment, "b").await;
+
+    let resume = json!({"backfill": "running"});
+    deployment.rig.ok("PATCH", path, resume).await;
+    check_next_run(&mut deployment, "t").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn index_that_a_change_of_the_schema_needs_is_built_without_a_sweep() {
+    let mut deployment = Deployment::new();
+    deployment.create("t", 1).await;
+    let rig = &mut deployment.rig;
+    assert!(maintain(rig).await.has_swept);
+    let old_indexes = rig.keys(".idx").await;
+    let schema = json!({"text": {"type": "string", "full_text_search": true}});
+    rig.ok("POST", "schema", schema).await;
+    assert_eq!(rig.keys(".idx").await, old_indexes);
+    assert!(!maintain(rig).await.has_swept);
+    assert_ne!(rig.keys(".idx").await, old_indexes);
+}
+
 #[tokio::test]
 async fn command_fails_once_if_runs_were_too_rare_for_the_deadline() {
     let folder = tempfile::tempdir().expect("a folder");

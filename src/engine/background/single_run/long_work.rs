@@ -28,7 +28,7 @@ impl Run<'_> {
             }
         };
         let mut long_work = self.long_work.lock();
-        if maintain::needs_merge_or_index(namespace) {
+        if namespace.needs_merge_or_index() {
             queue_if_room(&mut long_work.merges, WorkKind::Merges);
         }
         if self.jobs.has_backfills(namespace) {
