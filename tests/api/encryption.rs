@@ -1,6 +1,7 @@
 //! Customer-managed keys, on a store that records the key of each object and can revoke one. `tests/deployment` has a real store.
 
 mod erasure;
+mod revocation;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -52,7 +52,7 @@ impl Catalog {
     }
 
     /// Opens a name, or returns `None` if it is unbound. A cached handle may have been dropped on another node: the caller
-    /// sees that in its log and tells `retry`.
+    /// sees that in its log and tells `retry`. A handle whose key is revoked is closed, so no caller reads its cached view.
     pub(crate) async fn find(&self, name: &NamespaceName) -> Result<Option<Arc<Namespace>>> {
         let lookup = self.find_speculating::<()>(name, None).await?;
         Ok(lookup.map(|lookup| lookup.namespace))
@@ -73,8 +73,15 @@ impl Catalog {
         work: Option<&dyn Speculation<T>>,
     ) -> Result<Option<NamespaceLookup<T>>> {
         if let Some(open) = self.get(name) {
-            open.touch();
-            return Ok(Some(NamespaceLookup::open(open)));
+            match open.check_key().await {
+                Ok(()) => {
+                    open.touch();
+                    return Ok(Some(NamespaceLookup::open(open)));
+                }
+                // The log cannot be read either, so only the name can tell whether it has another incarnation by now.
+                Err(error) if error.code() == Code::EncryptionKeyUnavailable => self.forget(&open),
+                Err(error) => return Err(error),
+            }
         }
         let _guard = self.open_lock(name).lock_owned().await;
         if let Some(open) = self.get(name) {
@@ -173,7 +180,7 @@ impl Catalog {
         n_closed as u64
     }
 
-    /// Closes a handle whose incarnation was dropped.
+    /// Closes a handle whose incarnation was dropped, or whose key is revoked.
     pub(crate) fn forget(&self, namespace: &Arc<Namespace>) {
         let mut open = self.open.write();
         let is_same_handle = open

@@ -111,7 +111,8 @@ impl Engine {
         self.estimate_by(name, request, read::Basis::Counts).await
     }
 
-    /// Like `estimate`, but guesses how many rows match. Makes no store request unless the namespace must be opened.
+    /// Like `estimate`, but guesses how many rows match. Makes no store request unless the namespace must be opened, or its
+    /// encryption key checked.
     pub async fn estimate_from_statistics(
         &self,
         name: &NamespaceName,

@@ -32,7 +32,7 @@ impl Namespace {
     }
 
     /// Checks that the store can still decrypt the namespace, unless it did so recently. Errors: `PermissionDenied`, `Unavailable`.
-    pub(super) async fn check_key(&self) -> Result<()> {
+    pub(crate) async fn check_key(&self) -> Result<()> {
         let Some(proven_at_ms) = &self.key_proven_at_ms else {
             return Ok(());
         };
