@@ -100,13 +100,15 @@ impl Operator {
         async move {
             let after_name = page.cursor.as_deref().map(NamespaceName::parse).transpose();
             let after_name = after_name.map_err(|_| invalid_cursor())?;
-            let (tenants, next_name) = self.tenancy().list(after_name.as_ref(), page.size).await?;
+            let page = self.tenancy().list(after_name.as_ref(), page.size).await?;
             Ok(Tenants {
-                namespaces: tenants
+                namespaces: page
+                    .tenants
                     .into_iter()
                     .map(|tenant| view(self.tenancy(), tenant))
                     .collect(),
-                next_cursor: next_name.map(|name| name.to_string()),
+                skipped: page.skipped.iter().map(ToString::to_string).collect(),
+                next_cursor: page.next_after.map(|name| name.to_string()),
             })
         }
         .boxed()

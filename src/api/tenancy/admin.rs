@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use futures::stream::{self, StreamExt, TryStreamExt};
+use futures::stream::{self, StreamExt};
 
 use super::Tenancy;
 use crate::access::Directory;
@@ -47,8 +47,21 @@ pub struct Totals {
     pub documents: u64,
     /// Requests to those namespaces.
     pub requests: u64,
-    /// Whether there are too many namespaces to include all.
+    /// Whether there are too many namespaces to include all, or some were skipped.
     pub is_partial: bool,
+    /// The namespaces whose documents are not counted because their encryption keys are revoked.
+    pub skipped: Vec<NamespaceName>,
+}
+
+/// A page of tenants.
+#[derive(Debug, Default)]
+pub struct TenantPage {
+    /// The tenants, by id.
+    pub tenants: Vec<TenantRecord>,
+    /// The namespaces that have no record, and cannot be opened because their encryption keys are revoked.
+    pub skipped: Vec<NamespaceName>,
+    /// The id after which the next page starts.
+    pub next_after: Option<NamespaceName>,
 }
 
 impl Tenancy {
@@ -96,18 +109,28 @@ impl Tenancy {
         self.record_or_default(id).await
     }
 
-    /// Lists `limit` tenants after `after_name`, and the id after which the next page starts. Errors: `Unavailable`. Cancel safe.
+    /// Lists `limit` tenants after `after_name`. Errors: `Unavailable`. Cancel safe.
     pub async fn list(
         &self,
         after_name: Option<&NamespaceName>,
         limit: usize,
-    ) -> Result<(Vec<TenantRecord>, Option<NamespaceName>)> {
+    ) -> Result<TenantPage> {
         self.log.refresh().await?;
-        let page = self.ids(after_name, limit).await?;
-        let tenants = stream::iter(page.names)
-            .map(|id| async move { existing(self.record_or_default(&id).await) });
-        let tenants: Vec<_> = tenants.buffered(OPEN_CONCURRENCY).try_collect().await?;
-        Ok((tenants.into_iter().flatten().collect(), page.next_after))
+        let ids = self.ids(after_name, limit).await?;
+        let mut page = TenantPage {
+            next_after: ids.next_after,
+            ..TenantPage::default()
+        };
+        let mut records = stream::iter(ids.names)
+            .map(|id| async move { (existing(self.record_or_default(&id).await), id) })
+            .buffered(OPEN_CONCURRENCY);
+        while let Some((record, id)) = records.next().await {
+            match record {
+                Err(error) if is_revoked(&error) => page.skipped.push(id),
+                record => page.tenants.extend(record?),
+            }
+        }
+        Ok(page)
     }
 
     /// Changes the quotas of a tenant. Errors: `NotFound`; `Conflict` once its deletion has begun; as `create`.
@@ -217,13 +240,27 @@ impl Tenancy {
                     .commit((SERVER_ACTOR, "begin_deletion"), claim)
                     .await
                 {
-                    Ok(()) => self.delete(SERVER_ACTOR, &NamespaceName::parse(&id)?).await,
+                    Ok(()) => {
+                        self.delete_unless_revoked(&NamespaceName::parse(&id)?)
+                            .await
+                    }
                     Err(error) if error.code() == Code::NamespacePendingDeletion => Ok(()),
                     result => result,
                 },
             );
         }
         outcome
+    }
+
+    /// A namespace cannot be deleted while its key is revoked, so the tenant stays marked for a later attempt.
+    async fn delete_unless_revoked(&self, id: &NamespaceName) -> Result<()> {
+        match self.delete(SERVER_ACTOR, id).await {
+            Err(error) if is_revoked(&error) => {
+                tracing::warn!(namespace = %id, error = %error.chain(), "due deletion was skipped");
+                Ok(())
+            }
+            outcome => outcome,
+        }
     }
 
     /// Returns the size and usage of a tenant. Errors: `NotFound`, `Unavailable`, `Corrupted`. Cancel safe.
@@ -262,13 +299,18 @@ impl Tenancy {
                 break;
             }
         }
-        totals.is_partial = totals.namespaces > OPENED_NAMESPACES_MAX as u64;
         let mut sizes = stream::iter(ids_to_open)
-            .map(|id| async move { existing(self.engine.estimated_stats(&id).await) })
+            .map(|id| async move { (existing(self.engine.estimated_stats(&id).await), id) })
             .buffer_unordered(OPEN_CONCURRENCY);
-        while let Some(stats) = sizes.try_next().await? {
-            totals.documents += stats.map_or(0, |stats| stats.footprint().rows);
+        while let Some((stats, id)) = sizes.next().await {
+            match stats {
+                Err(error) if is_revoked(&error) => totals.skipped.push(id),
+                stats => totals.documents += stats?.map_or(0, |stats| stats.footprint().rows),
+            }
         }
+        totals.skipped.sort();
+        totals.is_partial =
+            totals.namespaces > OPENED_NAMESPACES_MAX as u64 || !totals.skipped.is_empty();
         Ok(totals)
     }
 
@@ -360,6 +402,10 @@ pub fn existing<T>(outcome: Result<T>) -> Result<Option<T>> {
         Err(error) if error.code() == Code::NamespaceNotFound => Ok(None),
         outcome => outcome.map(Some),
     }
+}
+
+fn is_revoked(error: &Error) -> bool {
+    error.code() == Code::EncryptionKeyUnavailable
 }
 
 fn being_deleted_error(id: &str) -> Error {

@@ -33,7 +33,7 @@ use crate::types::lock::Mutex;
 use crate::types::quota::{Quotas, ServerCount};
 use crate::types::{NamespaceName, Timestamp};
 
-pub use self::admin::{TenantStats, Totals, existing};
+pub use self::admin::{TenantPage, TenantStats, Totals, existing};
 pub use self::admission::{
     QueryPermit, check_batch, check_cost, check_result_count, check_results, check_status,
 };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::Catalog;
 use super::name::{self, NameBinding};
 use super::reap::{birth_name, list_markers};
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::format::path::{self, KeyKind};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Rotation, State};
@@ -21,7 +21,7 @@ use crate::types::NamespaceId;
 const CREATION_MS_MAX: i64 = 60 * 60 * 1_000;
 
 impl Catalog {
-    /// Counts strays, and marks them for the reaper unless `dry_run` is set.
+    /// Counts strays, and marks them for the reaper unless `dry_run` is set. Skips namespaces whose keys are revoked.
     pub(crate) async fn mark_strays(&self, dry_run: bool) -> Result<u64> {
         let bucket = &*self.shared.bucket;
         let marked_ids = list_markers(&self.shared).await?.into_iter();
@@ -38,10 +38,17 @@ impl Catalog {
             let id = path::namespace_of(&first_object.key);
             start_after = Some(path::end_of(id));
             listing.retain(|object| path::namespace_of(&object.key) == id);
-            if !marked_ids.contains(&id) && self.is_stray(id, &listing, dry_run).await? {
-                n_strays += 1;
+            let marking = async {
+                let is_stray =
+                    !marked_ids.contains(&id) && self.is_stray(id, &listing, dry_run).await?;
+                let n_pins = self.mark_stray_pins(id, &marked_ids, dry_run).await;
+                n_pins.map(|n_pins| n_pins + u64::from(is_stray))
+            };
+            match marking.await {
+                // Not even its name can be read. Its branches have the same key.
+                Err(error) if error.code() == Code::EncryptionKeyUnavailable => {}
+                n_marked => n_strays += n_marked?,
             }
-            n_strays += self.mark_stray_pins(id, &marked_ids, dry_run).await?;
         }
     }
 

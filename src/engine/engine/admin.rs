@@ -6,7 +6,7 @@ use crate::ThreadSafe;
 use crate::boxed;
 use crate::catalog::Catalog;
 use crate::catalog::ReapReport;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lsm::state::Lifecycle;
 use crate::maintain::erasure::{ErasureWork, note_announcement};
 use crate::maintain::{self, GcReport};
@@ -16,7 +16,7 @@ use crate::query::request::Consistency;
 use crate::read;
 use crate::repair;
 use crate::rows::RowSum;
-use crate::types::{NamespaceName, WalSeq};
+use crate::types::{NamespaceId, NamespaceName, WalSeq};
 
 /// The calls of operators.
 #[derive(Debug, Clone, ThreadSafe)]
@@ -103,6 +103,15 @@ impl Admin {
     #[boxed]
     pub async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
         self.catalog.reap(dry_run).await
+    }
+
+    /// Like `reap`, and also returns the failed removals.
+    #[boxed]
+    pub async fn reap_with_failures(
+        &self,
+        dry_run: bool,
+    ) -> Result<(ReapReport, Vec<(NamespaceId, Error)>)> {
+        self.catalog.reap_with_failures(dry_run).await
     }
 
     /// Marks strays for the next `reap`, or with `dry_run` only counts them. Errors: `Unavailable`; `Corrupted` naming an

@@ -315,6 +315,9 @@ fn print_pages(
             for item in page[field].as_array().into_iter().flatten() {
                 println!("{item}");
             }
+            for name in page["skipped"].as_array().into_iter().flatten() {
+                eprintln!("skipped {name}: its encryption key is revoked");
+            }
             match page["next_cursor"].as_str() {
                 Some(next_cursor) => next_cursor.clone_into(&mut cursor),
                 None => return Ok(()),

@@ -10,7 +10,7 @@ use crate::engine::fsck::{
     self, CheckReport, EmbeddingCheck, Finding, QuarantineStatus, Repair, VectorFault,
     VectorFinding,
 };
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::NamespaceName;
 
 /// Options of a check.
@@ -87,6 +87,8 @@ async fn check_vectors(
         let findings = match fsck::check_embeddings(engine, name, check).await {
             // It was deleted during the run.
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            // The check of its objects has reported it as skipped.
+            Err(error) if error.code() == Code::EncryptionKeyUnavailable => Vec::new(),
             findings => findings.map_err(|error| error.within(&format!("namespace `{name}`")))?,
         };
         for finding in &findings {

@@ -10,7 +10,8 @@ use crate::types::NamespaceName;
 /// Namespaces per listing request.
 const LIST_PAGE_SIZE: usize = 500;
 
-/// Garbage-collects one namespace, or all including deleted ones. Errors: stops at the first namespace that fails.
+/// Garbage-collects one namespace, or all including deleted ones. Errors: stops at the first namespace that fails, unless it
+/// is one of all and its encryption key is revoked.
 pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) -> Result<()> {
     let name = namespace.map(NamespaceName::parse).transpose()?;
     startup::runtime()?.block_on(async {
@@ -40,6 +41,9 @@ async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
             match collect(engine, name, dry_run, &mut total_report).await {
                 // Deleted since the listing.
                 Err(error) if error.code() == Code::NamespaceNotFound => {}
+                Err(error) if error.code() == Code::EncryptionKeyUnavailable => {
+                    println!("{name}: skipped: {}", error.chain());
+                }
                 outcome => outcome?,
             }
         }
@@ -49,7 +53,10 @@ async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
         }
     }
     let n_strays = engine.admin().mark_strays(dry_run).await?;
-    let reap_report = engine.admin().reap(dry_run).await?;
+    let (reap_report, reap_failures) = engine.admin().reap_with_failures(dry_run).await?;
+    for (id, error) in reap_failures {
+        println!("deleted namespace {id}: skipped: {}", error.chain());
+    }
     let delete_verb = delete_verb(dry_run);
     let GcReport {
         objects,

@@ -275,6 +275,9 @@ pub fn unix_seconds(time: Timestamp) -> i64 {
 pub struct Tenants {
     /// The tenants, sorted by id.
     pub namespaces: Vec<TenantView>,
+    /// The namespaces of this page that are left out because their encryption keys are revoked; absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<String>,
     /// The cursor of the next page; absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_cursor: Option<String>,
@@ -443,9 +446,12 @@ pub struct TotalsReply {
     total_vectors: u64,
     /// The sum of `total_requests`.
     total_requests: u64,
-    /// Present and true above 1,000 namespaces: `total_vectors` covers the first 1,000, the other sums the first 100,000.
+    /// Present and true with `skipped`, or above 1,000 namespaces: `total_vectors` covers the first 1,000, the other sums the first 100,000.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     partial: bool,
+    /// The namespaces that `total_vectors` leaves out because their encryption keys are revoked; absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    skipped: Vec<String>,
 }
 
 impl From<Totals> for TotalsReply {
@@ -456,6 +462,7 @@ impl From<Totals> for TotalsReply {
             total_vectors: totals.documents,
             total_requests: totals.requests,
             partial: totals.is_partial,
+            skipped: totals.skipped.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{BackupList, Repository, is_unusable};
-use crate::error::{ErrorKind, Result};
+use crate::error::{Code, ErrorKind, Result};
 use crate::format::backup::{BACKUPS, Backup};
 use crate::format::erasure::ErasureMarker;
 use crate::format::path;
@@ -164,6 +164,7 @@ impl Repository {
                 let key = self.keys.manifest(backup.manifest);
                 Ok(!self.object_exists(&key).await?)
             }
+            Err(error) if error.code() == Code::EncryptionKeyUnavailable => Ok(false),
             Err(error) if error.kind() != ErrorKind::Corrupted => Err(error),
             _ => Ok(false),
         }

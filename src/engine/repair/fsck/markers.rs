@@ -46,6 +46,12 @@ impl Markers {
         }
     }
 
+    /// Forgets the markers of a namespace that is skipped. Their objects are not read, so they would count as unreferenced.
+    pub(super) fn forget_namespace(&mut self, id: NamespaceId) {
+        self.markers_by_object
+            .retain(|object, _| path::namespace_of(object) != id);
+    }
+
     fn status(&self, object: &str) -> QuarantineStatus {
         match (
             self.damaged_objects.contains(object),

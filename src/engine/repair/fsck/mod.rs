@@ -137,7 +137,8 @@ impl CheckReport {
 
 /// Checks one live namespace, or all namespaces and the store record, streaming findings to `on_finding`.
 ///
-/// For dropped namespaces only the end of the log is checked, and the rest is reported as skipped. Errors: `NotFound` for
+/// For dropped namespaces only the end of the log is checked, and the rest is reported as skipped. So are the namespaces whose
+/// encryption keys are revoked. Errors: `NotFound` or `PermissionDenied` for
 /// the name; `Unavailable` if the store fails, leaving the check incomplete. Cancel safe: nothing changes.
 #[boxed]
 pub async fn check(

@@ -1,7 +1,7 @@
 //! Checks that name records are dense and readable, and resolves each name.
 
 use super::{Checker, Finding, KEYS_PER_REQUEST};
-use crate::error::Result;
+use crate::error::{Code, Error, Result};
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, Hint, NameRecord};
 use crate::types::{NamespaceId, NamespaceName};
@@ -70,11 +70,12 @@ impl Checker<'_> {
     ) -> Result<()> {
         let record_number = match name_key {
             NameKey::Hint => {
-                return self
-                    .check_advisory(key, |key, bytes| {
-                        record::decode::<Hint>(key, bytes).map(drop)
-                    })
-                    .await;
+                let decode = |key: &str, bytes: &[u8]| record::decode::<Hint>(key, bytes).map(drop);
+                return match self.check_advisory(key, decode).await {
+                    // The hint has the key of an incarnation, which is reported as skipped.
+                    Err(error) if is_revoked(&error) => Ok(()),
+                    outcome => outcome,
+                };
             }
             NameKey::Record(record_number) => record_number,
         };
@@ -151,15 +152,39 @@ impl Checker<'_> {
         }
         let mut live_incarnations = Vec::from_iter(name.live_incarnation);
         for (id, record_number) in name.dropped_incarnations {
-            let restoring_record = self.check_dropped(id, &name.name, record_number).await?;
-            live_incarnations.extend(restoring_record.map(|record| (id, record)));
+            match self.check_dropped(id, &name.name, record_number).await {
+                Err(error) if is_revoked(&error) => self.skip_revoked(id, &name.name),
+                restoring_record => {
+                    live_incarnations.extend(restoring_record?.map(|record| (id, record)));
+                }
+            }
         }
         for (id, record) in &live_incarnations {
             if self.only {
                 self.load_markers(Some(*id)).await?;
             }
-            self.check_namespace(*id, &name.name, record).await?;
+            let n_checked = self.summary.namespaces;
+            match self.check_namespace(*id, &name.name, record).await {
+                // A check of only this namespace has nothing else to tell, so it fails.
+                Err(error) if is_revoked(&error) && !self.only => {
+                    self.summary.namespaces = n_checked;
+                    self.skip_revoked(*id, &name.name);
+                }
+                outcome => outcome?,
+            }
         }
         Ok(name.newest_record % 2 == 1 || !live_incarnations.is_empty())
     }
+
+    fn skip_revoked(&mut self, id: NamespaceId, name: &NamespaceName) {
+        self.markers.forget_namespace(id);
+        self.report(Finding::Skipped {
+            object: path::all_of(id),
+            why: format!("the encryption key of namespace `{name}` is revoked"),
+        });
+    }
+}
+
+fn is_revoked(error: &Error) -> bool {
+    error.code() == Code::EncryptionKeyUnavailable
 }

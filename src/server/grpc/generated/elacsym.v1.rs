@@ -1224,6 +1224,8 @@ pub struct TenantPage {
     pub namespaces: ::prost::alloc::vec::Vec<Tenant>,
     #[prost(string, optional, tag = "2")]
     pub next_cursor: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateQuotasRequest {
@@ -1318,7 +1320,7 @@ pub struct TotalsRequest {
 }
 #[derive(serde::Deserialize)]
 #[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Totals {
     #[prost(uint64, tag = "1")]
     pub total_namespaces: u64,
@@ -1330,6 +1332,8 @@ pub struct Totals {
     pub total_requests: u64,
     #[prost(bool, tag = "5")]
     pub partial: bool,
+    #[prost(string, repeated, tag = "6")]
+    pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateKeyRequest {
