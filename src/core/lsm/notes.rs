@@ -73,7 +73,14 @@ impl State {
         self.config.get(&key).map(String::as_str)
     }
 
-    /// The note that sets or clears that reason.
+    /// All such reasons by attribute, also those left by a backfill that no longer runs.
+    pub fn backfill_errors(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.config
+            .iter()
+            .filter_map(|(key, error)| Some((key.strip_prefix(BACKFILL_ERROR)?, error.as_str())))
+    }
+
+    /// The note that sets or clears the reason of one attribute.
     pub fn notes_of_backfill_error(&self, target: &str, error: Option<&str>) -> NoteChanges {
         let note = (
             format!("{BACKFILL_ERROR}{target}"),

@@ -1,14 +1,17 @@
 //! The embeddings of a namespace: their progress, a second model for a text, and the comparison before a switch.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::Engine;
-use crate::background::backfill::texts::unembedded_filter;
+use crate::background::backfill::texts::{first_unembedded, unembedded_filter};
 use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::State;
+use crate::maintain::backfill_errors::{FAILED_TEXTS, redact};
 use crate::models::InputLimits;
+use crate::namespace::{Namespace, View};
 use crate::query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison};
 use crate::query::request::{Embed, Query, QueryRequest, RankBy, Subquery};
 use crate::types::document::{AttributeSpec, SchemaSpec};
@@ -85,6 +88,27 @@ fn update_batch(
     ))
 }
 
+/// Redacts the error of a status, and names a document if texts have caused it. The id is looked up now, so it leaves with its document.
+#[boxed]
+async fn explain_error(
+    namespace: &Arc<Namespace>,
+    view: &Arc<View>,
+    status: &mut EmbeddingStatus,
+) -> Result<()> {
+    let message = match (&mut status.embedding.backfill, &mut status.last_error) {
+        (Some(Backfill::Failed(message)), _) | (_, Some(message)) => message,
+        _ => return Ok(()),
+    };
+    *message = redact(message);
+    let attributes = (&*status.embedding.source, &*status.attribute);
+    if message.starts_with(FAILED_TEXTS)
+        && let Some(id) = first_unembedded(namespace, view, attributes).await?
+    {
+        *message = format!("{message}; the first without a vector is document `{id}`");
+    }
+    Ok(())
+}
+
 /// The embeddings of namespaces.
 #[derive(Debug, Clone)]
 pub struct Embeddings {
@@ -122,7 +146,7 @@ impl Embeddings {
                         }
                         None => 0,
                     };
-                    statuses.push(EmbeddingStatus {
+                    let mut status = EmbeddingStatus {
                         attribute: attribute.to_owned(),
                         dims: view.schema.dims_of(attribute).unwrap_or(0),
                         embedding: embedding.clone(),
@@ -130,7 +154,9 @@ impl Embeddings {
                         last_error: (view.state.backfill_error(attribute))
                             .filter(|_| embedding.backfill == Some(Backfill::Running))
                             .map(str::to_owned),
-                    });
+                    };
+                    explain_error(&namespace, &view, &mut status).await?;
+                    statuses.push(status);
                 }
                 Ok(statuses)
             };

@@ -3,6 +3,7 @@
 //! Owns: when background work starts, its claims and its commits. Must not know: names, queries, write requests.
 //! Read `after_commit` first, then `flush.rs` and `claims.rs`.
 
+pub(crate) mod backfill_errors;
 mod claims;
 mod clusters;
 mod collect;

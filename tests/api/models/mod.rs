@@ -4,6 +4,7 @@ mod backfills;
 #[cfg(target_os = "linux")]
 mod capped;
 mod derived;
+mod erasure;
 mod growth;
 mod history;
 mod identity;

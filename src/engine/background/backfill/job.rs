@@ -11,6 +11,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::WriteEntry;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
+use crate::maintain::backfill_errors::{FAILED_PROBE, FAILED_TEXTS, storable_message};
 use crate::models::{TextRole, exceeds_whole_quota};
 use crate::namespace::{Namespace, View, WriteRequest};
 use crate::rows::raw;
@@ -163,13 +164,13 @@ impl<'a> BackfillJob<'a> {
     async fn fail_if_lasting(&self, error: &Error) -> bool {
         tracing::warn!(namespace = %self.namespace.name, attribute = self.target, error = error.chain(), "backfill interrupted");
         maintain::consider_repair(&self.namespace, error);
-        let failure = Backfill::Failed(error.message().to_owned());
+        let failure = Backfill::Failed(storable_message(error));
         pace::is_lasting(error) && self.end(Some(failure)).await.is_ok()
     }
 
     /// Lists the backfill with the error after which it waits. Returns whether that has succeeded.
     async fn show_wait(&self, error: &Error, duration: &str) -> bool {
-        let reason = format!("{}; waiting {duration}", error.message());
+        let reason = format!("{}; waiting {duration}", storable_message(error));
         self.show_error(Some(&reason)).await.is_ok()
     }
 
@@ -248,7 +249,7 @@ impl<'a> BackfillJob<'a> {
         match self.pass.skip_error.take() {
             None => self.end(None).await,
             Some(error) => Err(error.within(&format!(
-                "the model has failed on {n_skipped} of the texts: change or remove them, then resume the backfill"
+                "{FAILED_TEXTS} {n_skipped} of the texts: change or remove them, then resume the backfill"
             ))),
         }
     }
@@ -311,16 +312,17 @@ impl<'a> BackfillJob<'a> {
             return Err(error);
         }
         if texts.len() == 1 || !self.batch_size.has_suspects() {
-            self.embed(view, &[PROBE_TEXT.into()]).await?;
+            let probe = self.embed(view, &[PROBE_TEXT.into()]).await;
+            probe.map_err(|error| error.within(FAILED_PROBE))?;
         }
         let [StoredText { id, .. }] = texts else {
             self.batch_size.record_failure(n_ids);
             return Ok(BatchOutcome::TooLarge);
         };
-        let error = error.within(&format!("document `{id}`"));
-        tracing::warn!(namespace = %self.namespace.name, attribute = self.target, error = error.chain(), "backfill skips a text");
+        tracing::warn!(namespace = %self.namespace.name, attribute = self.target, %id, error = error.chain(), "backfill skips a text");
         if self.pass.n_skipped == 0 && self.n_failures == 0 {
-            self.show_error(Some(error.message())).await?;
+            let reason = format!("{FAILED_TEXTS} a text: {}", storable_message(&error));
+            self.show_error(Some(&reason)).await?;
         }
         self.batch_size.record_skip();
         self.pass.n_skipped += 1;

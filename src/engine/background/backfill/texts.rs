@@ -14,6 +14,9 @@ use crate::types::{DocId, NamespaceSchema, Value};
 
 /// Ids that one scan of the namespace keeps.
 const IDS_PER_SCAN: usize = 1 << 18;
+/// Documents among which the first text without a vector is looked for, and how many of them are read at once.
+const SEARCHED_DOCUMENTS_MAX: usize = 4_096;
+const SEARCHED_DOCUMENTS_AT_ONCE: usize = 64;
 
 /// A text that is not blank.
 pub(crate) struct StoredText {
@@ -63,6 +66,26 @@ pub(crate) async fn ids_after(
         report,
     )
     .await
+}
+
+/// The first document whose text in `source` is not blank and lacks its vector in `target`, unless many blank texts precede it.
+pub(crate) async fn first_unembedded(
+    namespace: &Arc<Namespace>,
+    view: &Arc<View>,
+    (source, target): (&str, &str),
+) -> Result<Option<DocId>> {
+    let Some(filter) = unembedded_filter(&view.schema, target) else {
+        return Ok(None);
+    };
+    let (mut ids, _) = ids_after(namespace, view, filter, None).await?;
+    ids.truncate(SEARCHED_DOCUMENTS_MAX);
+    for chunk in ids.chunks(SEARCHED_DOCUMENTS_AT_ONCE) {
+        let texts = read_texts(namespace, view, (source, target), chunk).await?;
+        if let Some(stored) = texts.into_iter().next() {
+            return Ok(Some(stored.id));
+        }
+    }
+    Ok(None)
 }
 
 /// Reads the texts that the ascending `ids` have in `source`, with their vectors in `target`.

@@ -9,6 +9,7 @@ use crate::format::path;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::erasure::ErasureStep;
 use crate::lsm::{Segment, SegmentId, State, VectorIndex};
+use crate::maintain::backfill_errors;
 use crate::maintain::claims::{abort_claim, expired_compaction_claims};
 use crate::maintain::commit::{commit_notes, commit_with};
 use crate::maintain::compact::merge_once;
@@ -50,6 +51,7 @@ pub(crate) async fn run_round(
     for _ in 0..ATTEMPTS_MAX {
         let began_at = namespace.shared.clock.now();
         begin_record(namespace).await?;
+        backfill_errors::redact_stored(namespace).await?;
         progress.begin("flushing", 1);
         flush_through(namespace, namespace.view().seq).await?;
         let flushed = Arc::clone(&namespace.view().state);
