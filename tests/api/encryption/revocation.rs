@@ -26,8 +26,8 @@ async fn first_request_after_the_recheck_reads_nothing_from_the_cached_view() {
     let mut union = query.clone();
     union["namespaces"] = json!(["t"]);
     for (path, body) in [
-        ("estimate", query),
-        ("/v1/namespaces/t-plain/estimate", union),
+        ("query/estimate", query),
+        ("/v1/namespaces/t-plain/query/estimate", union),
         // Neither of these writes reaches the store, and each tells something of the documents.
         (WRITE, json!({"delete_by_filter": ["text", "Eq", "absent"]})),
         (WRITE, json!({"patch_rows": [{"id": 1, "text": 7}]})),
