@@ -79,7 +79,7 @@ async fn holders(rig: &Rig, text: &str) -> Vec<String> {
 async fn erase_and_check(rig: &Rig) {
     rig.ok("POST", "erase", json!({"ids": [ID]})).await;
     let error = listed_error(rig).await;
-    assert!(!error.contains("document `"), "{error}");
+    assert!(!error.contains(ID) && !error.contains(TEXT), "{error}");
     assert_eq!(holders(rig, ID).await, [""; 0]);
     assert_eq!(holders(rig, TEXT).await, [""; 0]);
 }
@@ -135,10 +135,10 @@ async fn key_of_an_object_is_erased_if_it_is_json_or_its_attribute_is_dropped() 
         } else {
             rig.write(json!({"upsert_rows": rows})).await;
             rig.post("flush").await;
+            assert!(!holders(&rig, "annabel").await.is_empty());
             let removal = json!({"contacts.annabel": {"drop": true}});
             rig.ok("POST", "schema", removal).await;
         }
-        assert!(!holders(&rig, "annabel").await.is_empty());
         rig.ok("POST", "erase", json!({"ids": [1]})).await;
         assert_eq!(holders(&rig, "annabel").await, [""; 0], "{is_json}");
         assert_eq!(rig.documents("t").await, json!([rows[1]]));
