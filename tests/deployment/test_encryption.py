@@ -144,6 +144,9 @@ def test_revoked_key_closes_only_its_namespace_and_leaves_nothing_on_disk(proces
             assert read("plain") == (200, None)
             output = processes.run([BINARY, "maintain", "--sweep-every", "0s"], store.settings | SETTINGS)
             assert ("books: skipped" in output) == (expected[0] == 403), output
+            for command, skip in (("gc", "books: skipped"), ("fsck", "namespace `books` is revoked")):
+                output = processes.run([BINARY, command], store.settings | SETTINGS)
+                assert (skip in output) == (expected[0] == 403), output
         server.stop()
         store.shutdown()
     assert [has_vector(cache, 7.25), has_vector(cache, 9.25)] == [False, True]
