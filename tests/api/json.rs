@@ -189,6 +189,14 @@ async fn invalid_declarations_values_and_filters_are_refused() {
             "meta",
         ),
         (json!({"upsert_rows": [{"id": 1, "meta": deep}]}), "100"),
+        (
+            json!({"schema": {"meta.n": {"drop": true}}}),
+            "drop `meta` as a whole",
+        ),
+        (
+            json!({"schema": {"meta[].n": {"drop": true}}}),
+            "drop `meta` as a whole",
+        ),
     ] {
         rig.refused("POST", WRITE, body, 400, cause).await;
     }

@@ -12,7 +12,8 @@ HIDDEN = "classified"
 KEYS = {
     "anonymous": None,
     "stranger": {"role": "admin", "namespaces": "other-*"},
-    "restricted": {"role": "read", "filter": "team = 'a'", "hidden_attributes": [HIDDEN]},
+    # A path into an attribute hides it as its name does.
+    "restricted": {"role": "read", "filter": "team = 'a'", "hidden_attributes": [f"{HIDDEN}[]"]},
     "reader": {"role": "read"},
     "writer": {"role": "write"},
     "admin": {"role": "admin", "namespaces": "acme*"},

@@ -109,6 +109,25 @@ def test_key_sees_neither_other_collections_nor_points_outside_its_filter(proces
         client.query_points("books", 2)
 
 
+@both_listeners
+def test_hidden_path_into_a_list_hides_the_payload(processes, is_grpc):
+    server = Node(processes, WITH_KEYS)
+    fill(server)
+    server.call("POST", "/points/payload", {"points": [1], "payload": {"pets": [{"chip": "secret"}]}})
+    client = server.client(is_grpc, server.new_key("vet", "read", "books", hidden_attributes=["payload.pets[].chip"]))
+    assert len(client.scroll("books", with_payload=False)[0]) == 6
+    has_chip = m.Filter(must=m.FieldCondition(key="pets[].chip", match=m.MatchValue(value="secret")))
+    for call in [
+        lambda: client.scroll("books"),
+        lambda: client.retrieve("books", [1]),
+        lambda: client.query_points("books", [1, 0]),
+        lambda: client.count("books", has_chip),
+        lambda: client.facet("books", "pets[].chip"),
+    ]:
+        with pytest.raises(Exception, match="payload"):
+            call()
+
+
 def test_quotas_limit_batches_and_results(server):
     server.post("/v1/admin/namespaces", {"id": "books", "quotas": {"max_batch_size": 6, "max_results_per_query": 4}})
     fill(server)

@@ -87,6 +87,15 @@ impl JsonPath {
         text.is_empty().then_some(Self(steps))
     }
 
+    /// The name of the nested attribute with the values at this path: its keys, joined by dots.
+    pub(super) fn attribute_name(&self) -> String {
+        let keys = self.0.iter().filter_map(|step| match step {
+            Step::Key(key) => Some(key.as_str()),
+            Step::Element(_) | Step::Each => None,
+        });
+        Vec::from_iter(keys).join(".")
+    }
+
     /// Appends another path.
     #[must_use]
     pub fn join(&self, rest: &Self) -> Self {

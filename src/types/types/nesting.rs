@@ -60,14 +60,7 @@ impl Containers {
 
     /// Splits a name into a JSON attribute and a path; `None` if it begins with no such attribute. Errors: `InvalidRequest`.
     pub fn json_path<'a>(&self, name: &'a str) -> Result<Option<(&'a str, JsonPath)>> {
-        let ends = name
-            .match_indices(['.', '['])
-            .map(|(at, _)| at)
-            .chain([name.len()]);
-        let mut splits = ends
-            .take_while(|end| *end <= super::limits::ATTRIBUTE_NAME_BYTES_MAX)
-            .map(|end| name.split_at(end));
-        let split = splits.find(|(attribute, _)| self.is_json(attribute));
+        let split = path_splits(name).find(|(attribute, _)| self.is_json(attribute));
         split
             .map(|(attribute, steps)| {
                 Ok((
@@ -82,6 +75,15 @@ impl Containers {
     pub fn covers(&self, path: &str, name: &str) -> bool {
         name == path || (is_below(name, path) && self.0.contains_key(path))
     }
+}
+
+/// Every way to read a path as a name and the steps after that name, the shortest name first.
+pub(super) fn path_splits(path: &str) -> impl Iterator<Item = (&str, &str)> {
+    let step_starts = path.match_indices(['.', '[']).map(|(at, _)| at);
+    step_starts
+        .chain([path.len()])
+        .take_while(|end| *end <= super::limits::ATTRIBUTE_NAME_BYTES_MAX)
+        .map(|end| path.split_at(end))
 }
 
 /// Whether `name` extends `path` by at least one component.

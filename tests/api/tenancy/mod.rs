@@ -11,6 +11,7 @@ mod creation;
 mod deadline;
 mod erasure;
 mod gauges;
+mod hidden_paths;
 mod history;
 mod keys;
 mod matrix;

@@ -171,11 +171,8 @@ fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
             "system attribute `{name}` cannot be dropped: patch it to null instead"
         )));
     }
-    if let Some(json) = new_schema
-        .nesting
-        .source_list(name)
-        .filter(|_| new_schema.nesting.is_terms(name))
-    {
+    let is_attribute = new_schema.get(name).is_some() && !new_schema.nesting.is_terms(name);
+    if !is_attribute && let Some((json, _)) = new_schema.nesting.json_path(name)? {
         return Err(Error::invalid(format!(
             "`{name}` is a path into JSON: drop `{json}` as a whole"
         )));
