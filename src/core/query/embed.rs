@@ -127,20 +127,48 @@ impl Embed {
 
 /// Whether any query vector of a request is a text or a list of rows, or a search box asks for one.
 pub fn lacks_vectors(request: &QueryRequest) -> bool {
-    let is_lacking = |vector: &VectorInput| !matches!(vector, VectorInput::Values(_));
-    request.subqueries.iter().any(|subquery| match subquery.base() {
-        _ if semantic::is_requested(subquery) => true,
-        Subquery::Rows(query) => {
-            let mut computations = query.compute.iter();
-            matches!(&query.rank_by, RankBy::Vector { vector, .. } if is_lacking(vector))
-                || computations.any(|(_, compute)| matches!(compute, Compute::VectorDist { vector, .. } if is_lacking(vector)))
-        }
-        Subquery::Recall(recall) => recall.rank_by.iter().any(|(_, vector)| is_lacking(vector)),
-        Subquery::Totals(_) | Subquery::Search(_) => false,
+    request.subqueries.iter().any(|subquery| {
+        semantic::is_requested(subquery)
+            || vectors(subquery).any(|(_, vector)| !matches!(vector, VectorInput::Values(_)))
     })
 }
 
+/// Whether a request compares a query vector with vectors that a backfill has yet to complete. Its query vectors are all values.
+pub fn reads_incomplete_vectors(request: &QueryRequest, schema: &NamespaceSchema) -> bool {
+    let query_vectors = request.subqueries.iter().flat_map(vectors);
+    query_vectors
+        .filter_map(|(name, _)| schema.get(name)?.embedding.as_ref())
+        .any(|embedding| embedding.backfill.is_some())
+}
+
 /// All query vectors of a subquery, each with its attribute.
+pub(super) fn vectors(subquery: &Subquery) -> impl Iterator<Item = (&String, &VectorInput)> {
+    let (ranking, computations) = match subquery.base() {
+        Subquery::Rows(query) => {
+            let ranking = match &query.rank_by {
+                RankBy::Vector {
+                    attribute, vector, ..
+                } => Some((attribute, vector)),
+                _ => None,
+            };
+            (ranking, query.compute.as_slice())
+        }
+        Subquery::Recall(recall) => {
+            let ranking = recall.rank_by.as_ref();
+            (ranking.map(|(name, vector)| (name, vector)), &[][..])
+        }
+        Subquery::Totals(_) | Subquery::Search(_) => (None, &[][..]),
+    };
+    let distances = computations
+        .iter()
+        .filter_map(|(_, compute)| match compute {
+            Compute::VectorDist { attribute, vector } => Some((attribute, vector)),
+            _ => None,
+        });
+    ranking.into_iter().chain(distances)
+}
+
+/// All query vectors of a subquery, each with its attribute, to change them.
 pub fn vectors_mut(subquery: &mut Subquery) -> Vec<(&mut String, &mut VectorInput)> {
     match subquery {
         Subquery::Rows(query) => {

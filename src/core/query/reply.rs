@@ -136,7 +136,7 @@ pub struct Coverage {
     pub execution_us: u64,
     /// Whether the result came from the result cache.
     pub is_cached: bool,
-    /// The work of embedding models, if any was called.
+    /// The work of embedding models, if any was called or a backfill has yet to complete the searched vectors.
     pub embedding: Option<EmbeddingUsage>,
 }
 

@@ -81,11 +81,13 @@ impl Engine {
         if request.since.is_some() && request.as_of.is_none() {
             texts.check_meaning(name, &namespace.view())?;
         }
-        let is_incomplete = texts.reads_incomplete_vectors();
-        response.coverage.embedding = (charge.meter.embedding()).map(|usage| EmbeddingUsage {
-            is_incomplete,
-            ..usage
-        });
+        let is_incomplete = (response.coverage.embedding).is_some_and(|usage| usage.is_incomplete);
+        if let Some(usage) = charge.meter.embedding() {
+            response.coverage.embedding = Some(EmbeddingUsage {
+                is_incomplete,
+                ..usage
+            });
+        }
         let interpretations = response
             .reports
             .iter_mut()
@@ -263,14 +265,6 @@ impl QueryTexts {
             }
         }
         Ok(())
-    }
-
-    /// Whether a text is compared with vectors that some documents still lack.
-    fn reads_incomplete_vectors(&self) -> bool {
-        let mut models = self.distinct.iter().map(|text| &text.model);
-        models.any(
-            |model| matches!(model, QueryModel::Schema(embedding) if embedding.backfill.is_some()),
-        )
     }
 
     /// The request with an arbitrary vector for each text: no check, plan or estimate depends on it.

@@ -15,10 +15,12 @@ use super::{execute, explain};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::namespace::{DueOnRead, Namespace, ReportDue, View};
+use crate::query::embed::reads_incomplete_vectors;
 use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
 use crate::query::request::QueryRequest;
 use crate::query::union::{self, NamedSchema};
 use crate::types::NamespaceSchema;
+use crate::types::embedding::EmbeddingUsage;
 
 /// A namespace of a query, and the state that is read.
 pub(crate) type Member = (Arc<Namespace>, Arc<View>);
@@ -128,6 +130,9 @@ pub(crate) async fn run(
         coverage.rows_total += source.live_rows();
         coverage.unindexed_rows += source.tail.live_rows;
         coverage.bytes_total += source.live_bytes();
+        if reads_incomplete_vectors(request, &source.schema) {
+            coverage.embedding = Some(EmbeddingUsage::INCOMPLETE_WITHOUT_CALL);
+        }
     }
     Ok(QueryResponse {
         found,

@@ -15,10 +15,12 @@ use crate::lsm::SegmentId;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, Period, ReportDue, View, degraded, not_found};
 use crate::query::cursor::Cursor;
+use crate::query::embed::reads_incomplete_vectors;
 use crate::query::reply::{Coverage, QueryResponse, SearchReport, SubqueryResult};
 use crate::query::request::{QueryRequest, Subquery};
 use crate::telemetry::Span;
 use crate::types::NamespaceSchema;
+use crate::types::embedding::EmbeddingUsage;
 use crate::types::system::Cutoffs;
 
 /// Runs a request on one view, without the `skipped_segments` segments, unless the result cache has its result.
@@ -111,6 +113,8 @@ pub(super) async fn run_view(
         // Skipped segments are reported separately.
         segments_pruned: stats.segments_pruned.saturating_sub(n_skipped),
         execution_us: elapsed_ms * 1_000,
+        embedding: reads_incomplete_vectors(request, &source.schema)
+            .then_some(EmbeddingUsage::INCOMPLETE_WITHOUT_CALL),
         // Costs are filled in when the request completes.
         ..Coverage::default()
     };

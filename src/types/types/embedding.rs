@@ -164,6 +164,15 @@ pub struct EmbeddingUsage {
     pub is_incomplete: bool,
 }
 
+impl EmbeddingUsage {
+    /// The usage of a query that has searched incomplete vectors, and has called no model.
+    pub const INCOMPLETE_WITHOUT_CALL: Self = Self {
+        tokens: 0,
+        elapsed_ms: 0,
+        is_incomplete: true,
+    };
+}
+
 /// Whether a text has nothing for a model to read. Providers refuse such texts.
 pub fn is_blank(text: &str) -> bool {
     text.trim_start().is_empty()

@@ -283,3 +283,76 @@ async fn random_histories_with_kills_end_with_the_vector_of_every_final_text() {
         );
     }
 }
+
+#[tokio::test]
+async fn every_way_to_name_the_query_vector_reports_an_incomplete_backfill() {
+    let (rig, _provider) = start_with_texts(3).await;
+    rig.write(json!({"patch_rows": [{"id": 2, "text": "new"}]}))
+        .await;
+    rig.ok("PATCH", EMBEDDING, json!({"backfill": "paused"}))
+        .await;
+    rig.write_to("whole", super::upsert(&["one"])).await;
+    let vector = super::mock::vector_of("new");
+    let by =
+        |attribute: &str, vector: Value| json!({"rank_by": [attribute, "ANN", vector], "limit": 1});
+    let by_values = by("embed_text", json!(vector));
+    let mut with_other = by_values.clone();
+    with_other["namespaces"] = json!(["t"]);
+    let mut by_text_with_other = nearest("new");
+    by_text_with_other["namespaces"] = json!(["t"]);
+    let distance = json!({"d": ["embed_text", "VectorDist", vector]});
+    let cases = [
+        ("t", by_values.clone(), false),
+        // The result cache answers the repetitions.
+        ("t", by_values.clone(), false),
+        ("t", by_values.clone(), false),
+        ("t", by("text", json!(["Rows", 2])), false),
+        (
+            "t",
+            json!({"rank_by": ["embed_text", "kNN", vector], "filters": ["id", "Gt", 0], "limit": 1}),
+            false,
+        ),
+        (
+            "t",
+            json!({"rank_by": ["id", "asc"], "compute_attributes": distance, "limit": 1}),
+            false,
+        ),
+        (
+            "t",
+            json!({"queries": [by_values, by_values], "rerank_by": ["RRF"]}),
+            false,
+        ),
+        ("whole", with_other, false),
+        ("whole", by_text_with_other, true),
+        ("t", by("embed_text", json!(["Embed", "new"])), true),
+        (
+            "t",
+            by("text", json!(["Embed", "new", {"model": "cohere/small"}])),
+            true,
+        ),
+        (
+            "t",
+            json!({"search": {"query": "new", "semantic": true}, "limit": 1}),
+            true,
+        ),
+    ];
+    let check = async |expected: Value| {
+        for (name, query, calls_model) in &cases {
+            let path = format!("/v2/namespaces/{name}/query");
+            let performance = rig.ok("POST", &path, query.clone()).await["performance"].take();
+            assert_eq!(performance["embedding_incomplete"], expected, "{query}");
+            assert_eq!(
+                performance.get("embedding_ms").is_some(),
+                *calls_model,
+                "{query}"
+            );
+        }
+    };
+    check(json!(true)).await;
+    let by_words = rig.query(json!({"search": "new", "limit": 1})).await;
+    assert_eq!(by_words["performance"].get("embedding_incomplete"), None);
+    rig.ok("PATCH", EMBEDDING, json!({"backfill": "running"}))
+        .await;
+    backfill(&rig).await;
+    check(Value::Null).await;
+}

@@ -194,9 +194,10 @@ pub(crate) struct EmbeddingPerformance {
 
 impl From<Option<EmbeddingUsage>> for EmbeddingPerformance {
     fn from(usage: Option<EmbeddingUsage>) -> Self {
+        let calls = usage.filter(|usage| *usage != EmbeddingUsage::INCOMPLETE_WITHOUT_CALL);
         Self {
-            embedding_tokens: usage.map(|usage| usage.tokens),
-            embedding_ms: usage.map(|usage| usage.elapsed_ms.max(1)),
+            embedding_tokens: calls.map(|usage| usage.tokens),
+            embedding_ms: calls.map(|usage| usage.elapsed_ms.max(1)),
             embedding_incomplete: usage.is_some_and(|usage| usage.is_incomplete),
         }
     }
