@@ -3,6 +3,7 @@
 mod model;
 mod namespaces;
 mod random;
+mod shapes;
 
 use serde_json::{Value, json};
 

@@ -1,13 +1,17 @@
 //! The schemas of a query over several namespaces, which answers as one namespace with all their rows would.
 
+mod embeddings;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+pub use self::embeddings::check_embeddings;
 use super::request::{
-    Compute, Consistency, Fold, Include, Point, Query, QueryRequest, RankBy, Refinement, Subquery,
+    Compute, Consistency, Fold, Include, Point, Query, QueryRequest, RankBy, Refinement, SearchBox,
+    Subquery,
 };
 use crate::error::{Error, Result};
-use crate::types::nesting::is_below;
+use crate::types::nesting::{Container, is_below};
 use crate::types::{AttrId, AttributeSchema, NamespaceName, NamespaceSchema, limits, system};
 
 /// A namespace of a query, and the schema that its reader sees.
@@ -67,23 +71,57 @@ pub fn complete(
                 schema.next_attr_id += 1;
             }
         }
-        for (path, container) in other
-            .nesting
-            .0
-            .iter()
-            .filter(|(path, _)| own.get(path).is_none())
-        {
-            schema.nesting.0.entry(path.clone()).or_insert(*container);
+        for (path, container) in &other.nesting.0 {
+            // Below a list or JSON, the namespace's own attributes would be read as paths into an empty value.
+            let hides_own_attributes = *container != Container::Object && has_below(own, path);
+            if own.get(path).is_none() && !hides_own_attributes {
+                schema.nesting.0.entry(path.clone()).or_insert(*container);
+            }
         }
     }
     schema
 }
 
+/// Whether a schema has an attribute below a path.
+fn has_below(schema: &NamespaceSchema, path: &str) -> bool {
+    let mut later_attributes = schema.attributes.range(format!("{path}.")..);
+    later_attributes
+        .next()
+        .is_some_and(|(name, _)| is_below(name, path))
+}
+
+/// The container at a path, and whether an attribute has that name; `None` if the schema has nothing there.
+fn shape_at(schema: &NamespaceSchema, path: &str) -> Option<(Option<Container>, bool)> {
+    match (schema.nesting.get(path), schema.get(path).is_some()) {
+        // Flat names with dots, as a bulk load makes of objects.
+        (None, false) => has_below(schema, path).then_some((Some(Container::Object), false)),
+        shape => Some(shape),
+    }
+}
+
+/// Checks that a compared name is JSON, or a path into JSON, in all namespaces that have it or in none. The two sort and sum differently.
+fn check_json(name: &str, all: &[NamedSchema<'_>]) -> Result<()> {
+    let kinds = all.iter().filter_map(|(namespace, schema)| {
+        let is_json = matches!(schema.nesting.json_path(name), Ok(Some(_)));
+        (is_json || shape_at(schema, name).is_some()).then_some((*namespace, is_json))
+    });
+    match first_difference(kinds) {
+        None => Ok(()),
+        Some((first, other)) => Err(incomparable(
+            &format!("attribute `{name:.200}` has different types, only one of which is json,"),
+            first,
+            other,
+        )),
+    }
+}
+
 /// Checks that the attributes by which a request compares rows mean the same in all namespaces. Errors: `InvalidRequest`.
 pub fn check_attributes(request: &QueryRequest, all: &[NamedSchema<'_>]) -> Result<()> {
+    check_embeddings(request, all)?;
     check_vectors(request, all)?;
     check_shapes(request, all)?;
     for name in compared_attributes(request, all) {
+        check_json(name, all)?;
         let mut definitions = all
             .iter()
             .filter_map(|(namespace, schema)| Some((namespace, schema.get(name)?)));
@@ -176,14 +214,9 @@ fn check_shapes(request: &QueryRequest, all: &[NamedSchema<'_>]) -> Result<()> {
                 .iter()
                 .any(|name| name == path || is_below(path, name)),
         };
-        let shapes = all.iter().map(|(name, schema)| {
-            (
-                *name,
-                (schema.nesting.get(path), schema.get(path).is_some()),
-            )
-        });
-        let shapes =
-            shapes.filter(|(_, (container, is_attribute))| container.is_some() || *is_attribute);
+        let shapes = all
+            .iter()
+            .filter_map(|(name, schema)| Some((*name, shape_at(schema, path)?)));
         if let Some((first, other)) =
             first_difference(shapes).filter(|_| row_queries(request).any(is_returned))
         {
@@ -224,6 +257,29 @@ fn incomparable(difference: &str, first: &NamespaceName, other: &NamespaceName) 
     ))
 }
 
+/// The JSON attributes into which a search box may look: by a path in its text, by its fields, or for lack of indexed texts.
+fn searched_json<'a>(search: &SearchBox, all: &'a [NamedSchema<'_>]) -> Vec<&'a str> {
+    let has_indexed_text = all
+        .iter()
+        .any(|(_, schema)| schema.texts().next().is_some() || schema.has_embeddings());
+    let is_searched = |name: &&str| {
+        let is_in_condition = search.text.contains(':')
+            && ['.', '[']
+                .iter()
+                .any(|step| search.text.contains(&format!("{name}{step}")));
+        let mut fields = search.fields.iter();
+        is_in_condition
+            || fields.any(|field| field.attribute == *name || is_below(&field.attribute, name))
+            || (search.fields.is_empty() && !has_indexed_text)
+    };
+    let containers = all.iter().flat_map(|(_, schema)| &schema.nesting.0);
+    containers
+        .filter(|(_, container)| **container == Container::Json)
+        .map(|(name, _)| name.as_str())
+        .filter(is_searched)
+        .collect()
+}
+
 fn compared_attributes<'a>(
     request: &'a QueryRequest,
     all: &'a [NamedSchema<'_>],
@@ -239,8 +295,13 @@ fn compared_attributes<'a>(
         );
         has_diversity |= refinement.diversity.is_some();
     }
+    let fused_groups = request.fused.per.iter().flat_map(|per| &per.attributes);
+    names.extend(fused_groups.map(String::as_str));
     for subquery in &request.subqueries {
         if let Subquery::Search(query) = subquery {
+            if let Some(search) = &query.search {
+                names.extend(searched_json(search, all));
+            }
             names.extend(query.facets.iter().flatten().map(|facet| &*facet.attribute));
             // A condition in its text is typed by one schema.
             let text = query

@@ -16,7 +16,7 @@ use crate::query::reply::{QueryResponse, SearchReport, SubqueryResult};
 use crate::query::request::{QueryRequest, VectorInput};
 use crate::query::rerank::Rerank;
 use crate::query::search::semantic;
-use crate::read::{QueryViews, model_switch_error, visible_schema};
+use crate::read::{QueryViews, model_switch_error, union, visible_schema};
 use crate::rows::raw;
 use crate::types::document::RawValue;
 use crate::types::embedding::EmbeddingUsage;
@@ -45,6 +45,7 @@ impl Engine {
             let _permit = self.shared.query_state.admission.acquire(name).await?;
             self.find_views(name, request).await?
         };
+        union::check_embeddings(request, &views.members)?;
         let (namespace, schema) = (Arc::clone(views.namespace()), views.schema(request));
         let reranker = rerank.map(|rerank| {
             rerank.check(request, &schema)?;

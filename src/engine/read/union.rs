@@ -46,6 +46,14 @@ pub(crate) fn check(request: &QueryRequest, members: &[Member]) -> Result<()> {
     union::check_attributes(request, &visible_schemas(request, members))
 }
 
+/// Checks that each text of a request stands for the same vectors in all members. Errors: `InvalidRequest`.
+pub(crate) fn check_embeddings(request: &QueryRequest, members: &[Member]) -> Result<()> {
+    if members.len() == 1 {
+        return Ok(());
+    }
+    union::check_embeddings(request, &visible_schemas(request, members))
+}
+
 /// Runs a request on its members, its own namespace first. Errors: as for a query. Cancel safe.
 #[boxed]
 pub(crate) async fn run(

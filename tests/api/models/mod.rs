@@ -15,6 +15,7 @@ mod loads;
 #[cfg(feature = "local-models")]
 mod local;
 pub(crate) mod mock;
+mod namespaces;
 mod providers;
 mod queries;
 mod refusals;
