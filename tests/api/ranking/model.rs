@@ -78,7 +78,9 @@ fn distance(a: &[f32], b: &[f32]) -> f64 {
 pub(super) struct Query {
     vector: Vec<f32>,
     /// Ranks by these words instead of the vector.
-    pub(super) text: Option<String>,
+    text: Option<String>,
+    /// Whether the words are typed into the search box.
+    is_search_box: bool,
     pub(super) has_all_namespaces: bool,
     other_team: Option<u64>,
     per: Option<usize>,
@@ -104,6 +106,7 @@ impl Query {
         let boost =
             (rng.below(2) == 0).then(|| (fraction(rng), text.is_none() && rng.below(2) == 0));
         Self {
+            is_search_box: text.is_some() && rng.below(2) == 0,
             vector: vector(rng, centre),
             has_all_namespaces: rng.below(2) == 0,
             other_team: (rng.below(3) == 0).then(|| rng.below(3)),
@@ -133,6 +136,10 @@ impl Query {
             "candidates": self.chooses().then_some(self.candidates),
             "namespaces": self.has_all_namespaces.then_some(&NAMES[1..]),
         });
+        if self.is_search_box {
+            body["rank_by"] = Value::Null;
+            body["search"] = json!(self.text);
+        }
         if let Some(limit) = self.per {
             body["limit"] =
                 json!({"total": self.limit, "per": {"attributes": ["doc"], "limit": limit}});
@@ -155,6 +162,23 @@ impl Query {
             ]);
         }
         body
+    }
+
+    /// The query for the scores of all matching rows in one namespace, if it ranks by words.
+    pub(super) fn score_query(&self) -> Option<Value> {
+        let text = self.text.as_ref()?;
+        if !self.is_search_box {
+            return Some(json!({"rank_by": ["text", "BM25", text], "limit": 10_000}));
+        }
+        // The score of a search box depends on the rows before it, and so on the filter and the groups.
+        let mut body = self.to_json();
+        let limit = match self.per {
+            Some(limit) => json!({"total": 10_000, "per": {"attributes": ["doc"], "limit": limit}}),
+            None => json!(10_000),
+        };
+        Some(
+            json!({"search": text, "filters": body["filters"].take(), "include_attributes": ["doc"], "limit": limit}),
+        )
     }
 
     fn chooses(&self) -> bool {

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::model::{NAMES, Row};
-use super::with;
-use crate::rig::{QUERY, Rig};
+use super::{one_per_doc, with};
+use crate::rig::{QUERY, Rig, assert_includes, ids};
 use crate::text::Rng;
 
 #[tokio::test]
@@ -241,5 +241,38 @@ async fn result_does_not_depend_on_which_namespace_is_in_the_path() {
                 .await;
             assert_eq!(estimate["valid"], false, "{estimate}");
         }
+    }
+}
+
+#[tokio::test]
+async fn rows_that_their_group_drops_do_not_lower_the_scores_of_a_search_box() {
+    let rig = Rig::new();
+    let long_text = format!("red ship{}", " word".repeat(30));
+    let rows = [
+        json!({"id": 1, "text": "red ship", "doc": "x"}),
+        json!({"id": 2, "text": "ship red", "doc": "y"}),
+        json!({"id": 3, "text": long_text, "doc": "x"}),
+    ];
+    let schema = json!({"text": {"type": "string", "full_text_search": true}});
+    for (name, rows) in [("t", &rows[..2]), ("other", &rows[2..]), ("all", &rows[..])] {
+        rig.write_to(name, json!({"upsert_rows": rows, "schema": schema}))
+            .await;
+    }
+    let search =
+        json!({"search": "red ship", "include_attributes": ["doc"], "limit": one_per_doc(9)});
+    for stage in [
+        json!({}),
+        json!({"min_score": 0.3}),
+        json!({"rescore_by": ["Product", 2, ["Relevance"]]}),
+    ] {
+        let query = with(&search, stage);
+        let expected = rig
+            .ok("POST", "/v2/namespaces/all/query", query.clone())
+            .await;
+        assert_eq!(ids(&expected), [1, 2], "{query}");
+        let found = rig
+            .query(with(&query, json!({"namespaces": ["other"]})))
+            .await;
+        assert_includes(&found["rows"], expected["rows"].clone());
     }
 }

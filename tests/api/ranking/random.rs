@@ -126,19 +126,13 @@ impl World {
             )
         };
         let mut text_scores = BTreeMap::new();
-        if let Some(text) = &query.text {
+        if let Some(score_query) = query.score_query() {
             let name = if query.has_all_namespaces {
                 ALL
             } else {
                 NAMES[0]
             };
-            for row in post(
-                name,
-                json!({"rank_by": ["text", "BM25", text], "limit": 10_000}),
-            )
-            .await
-            .1
-            {
+            for row in post(name, score_query).await.1 {
                 text_scores.insert(
                     row["id"].as_u64().expect("an id"),
                     row["$dist"].as_f64().expect("a score"),

@@ -24,6 +24,8 @@ use crate::read::text::postings::with_texts;
 pub(super) struct Hit {
     /// The position of its namespace in [`Source::members`].
     pub(super) member: usize,
+    /// The tier that a search box gives the row; 0 in other searches.
+    pub(super) tier: f64,
     pub(super) winner: Winner,
 }
 
@@ -81,7 +83,9 @@ async fn prepare(
     Ok(searches)
 }
 
-/// Finds the `limit` best rows of each namespace. Errors: as for a query. Cancel safe.
+/// Finds the `limit` best rows of each namespace. Their scores are not yet scaled by [`scale_scores`].
+///
+/// Errors: as for a query. Cancel safe.
 #[boxed]
 pub(super) async fn find(
     source: &Source,
@@ -95,24 +99,43 @@ pub(super) async fn find(
     }
     let (mut hits, mut stats) = (Vec::new(), ScanStats::default());
     for (member, (winners, own_stats)) in try_join_all(runs).await?.into_iter().enumerate() {
-        hits.extend(winners.into_iter().map(|winner| Hit { member, winner }));
+        hits.extend(winners.into_iter().map(|winner| Hit {
+            member,
+            tier: 0.0,
+            winner,
+        }));
         stats.add(own_stats);
     }
     let bound = &searches[0].bound;
     if let BoundRank::Order(order) = &bound.rank {
         hits.sort_by(|a, b| a.winner.key.cmp(&b.winner.key));
-        let keys = hits.iter().filter_map(|hit| hit.winner.key.as_ref());
-        let ranks = keys.filter_map(|key| Some((order.tier_of(key), order.score_of(key)?)));
-        let scores: Vec<f64> = descending_scores(ranks).collect();
-        for (hit, score) in hits.iter_mut().zip(scores) {
-            hit.winner.dist = Some(match bound.is_late_interaction() {
-                true => Dist::Distance(late_interaction::distance_of(score)),
-                false => Dist::Score(score),
-            });
+        for hit in &mut hits {
+            if let Some(key) = &hit.winner.key
+                && let Some(score) = order.score_of(key)
+            {
+                hit.tier = order.tier_of(key);
+                hit.winner.dist = Some(if bound.is_late_interaction() {
+                    Dist::Distance(late_interaction::distance_of(score))
+                } else {
+                    Dist::Score(score)
+                });
+            }
         }
     }
     sort_by_distance(&mut hits);
     Ok(Hits { hits, stats })
+}
+
+/// Makes the scores descend from tier to tier. A score depends on the rows before it, so `hits` must lack the rows of full groups.
+pub(super) fn scale_scores(hits: &mut [Hit]) {
+    let ranks = hits.iter().map_while(|hit| match hit.winner.dist {
+        Some(Dist::Score(score)) => Some((hit.tier, score)),
+        _ => None,
+    });
+    let scores: Vec<f64> = descending_scores(ranks).collect();
+    for (hit, score) in hits.iter_mut().zip(scores) {
+        hit.winner.dist = Some(Dist::Score(score));
+    }
 }
 
 /// Sorts the rows of a vector search, and leaves others as they are.

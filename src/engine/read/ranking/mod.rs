@@ -102,6 +102,7 @@ async fn find_candidates(
     // An approximate search may find in a later round what it has missed before.
     hits::sort_by_distance(&mut candidates);
     candidates.truncate(stage.n_candidates());
+    hits::scale_scores(&mut candidates);
     Ok(Hits {
         hits: candidates,
         stats,
@@ -204,7 +205,11 @@ async fn locate(source: &Source, rows: &[Row]) -> Result<Vec<Hit>> {
         let member = source.member_of(row);
         let mut winner = winners.remove(&(member, row.id.clone()))?;
         winner.dist = row.dist;
-        Some(Hit { member, winner })
+        Some(Hit {
+            member,
+            tier: 0.0,
+            winner,
+        })
     });
     Ok(hits.collect())
 }
