@@ -125,3 +125,21 @@ async fn long_text_changes_nothing_if_its_write_declares_it_filterable_or_is_ref
         .await;
     assert_eq!(rig.get("schema").await["tag"]["filterable"], true);
 }
+
+#[tokio::test]
+async fn long_text_is_refused_in_the_tenant_attribute_which_stays_filterable() {
+    let writes = writes(&"word ".repeat(1_000));
+    for (path, body, attribute) in writes.into_iter().filter(|(_, _, name)| *name != "texts") {
+        let rig = start(LongText::Unfilter);
+        write_first_document(&rig).await;
+        let schema = json!({attribute: {"type": "string", "tenant": true}});
+        rig.ok("POST", "schema", schema).await;
+        let answer = post(&rig, path, body).await;
+        assert!(answer.to_string().contains("`tenant`"), "{path}: {answer}");
+        let schema = rig.ok("POST", "schema", json!({"note": "string"})).await;
+        assert_includes(
+            &schema,
+            json!({attribute: {"filterable": true, "tenant": true}}),
+        );
+    }
+}

@@ -145,9 +145,22 @@ pub fn merge_schemas(
     {
         merged_schema.annotations.insert(name.clone(), text.clone());
     }
+    keep_one_tenant(&mut merged_schema, ours);
     merge_containers(&mut merged_schema, base, ours, theirs)?;
     check_lists(&merged_schema, ours, theirs)?;
     Ok(merged_schema)
+}
+
+/// Leaves at most one tenant attribute, which is filterable. If each side has declared another, the source's stays.
+fn keep_one_tenant(merged_schema: &mut NamespaceSchema, ours: &NamespaceSchema) {
+    let attributes = merged_schema.attributes.values();
+    let kept_id = attributes
+        .filter(|attribute| attribute.tenant && attribute.filterable)
+        .map(|attribute| attribute.id)
+        .min_by_key(|id| Some(*id) != ours.tenant());
+    for attribute in merged_schema.attributes.values_mut() {
+        attribute.tenant = Some(attribute.id) == kept_id;
+    }
 }
 
 /// Checks that both sides fill the same vectors in the same way. A merge copies vectors, and calls no model.

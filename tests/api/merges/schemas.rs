@@ -137,3 +137,37 @@ async fn vector_conversion_on_both_sides_causes_no_merge_conflict() {
         json!([{"id": 1, "e": [1.0, 2.0], "n": 1}, {"id": 2, "e": [5.0, 6.0]}])
     );
 }
+
+#[tokio::test]
+async fn merge_leaves_one_tenant_attribute_and_prefers_the_sources() {
+    let tenant = |is_tenant: bool| json!({"type": "string", "tenant": is_tenant});
+    let plain = json!({"org": "string", "user": "string"});
+    let by_org = json!({"org": tenant(true)});
+    let by_user = json!({"user": tenant(true)});
+    let moved = json!({"org": tenant(false), "user": tenant(true)});
+    let unrelated = json!({"n": "int"});
+    for (base, ours, theirs, expected) in [
+        (&plain, &by_org, &by_user, "org"),
+        (&plain, &by_user, &by_org, "user"),
+        (&unrelated, &by_org, &by_user, "org"),
+        (&unrelated, &by_user, &by_org, "user"),
+        (&plain, &unrelated, &by_user, "user"),
+        (&by_org, &unrelated, &moved, "user"),
+        (&by_org, &moved, &unrelated, "user"),
+    ] {
+        let rig = Rig::new();
+        branched(&rig, json!({"upsert_rows": [{"id": 1}], "schema": base})).await;
+        rig.write(json!({"upsert_rows": [{"id": 2}], "schema": ours}))
+            .await;
+        rig.write_to("b", json!({"upsert_rows": [{"id": 3}], "schema": theirs}))
+            .await;
+        merge(&rig, "theirs").await;
+        let schema = rig.get("schema").await;
+        let tenants = ["org", "user"]
+            .into_iter()
+            .filter(|name| schema[name]["tenant"] == true);
+        assert_eq!(Vec::from_iter(tenants), [expected], "{ours} and {theirs}");
+        rig.write(json!({"upsert_rows": [{"id": 4}], "schema": {"note": "string"}}))
+            .await;
+    }
+}

@@ -5,7 +5,7 @@ use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, NamespaceSchema, ScalarType, limits};
 
 /// Changes the schema for `documents` in stored form, if their `write` allows that. An attribute that it declares filterable stays
-/// so, and its long text is refused.
+/// so, and its long text is refused. So does the tenant attribute, by which the keys of all other tenants filter.
 pub(super) fn unfilter(
     new_schema: &mut NamespaceSchema,
     write: &WriteBatch,
@@ -25,6 +25,7 @@ pub(super) fn unfilter(
     for (name, _) in values.filter(|(name, value)| is_long(value) && !is_declared_filterable(name))
     {
         if let Some(attribute) = new_schema.attributes.get_mut(&**name)
+            && !attribute.tenant
             && let AttributeType::Scalar(ScalarType::String)
             | AttributeType::Array(ScalarType::String) = attribute.kind
         {

@@ -283,7 +283,7 @@ fn check_size(element_bytes: usize, total_bytes: usize, filterable: bool) -> Res
         return Err(Error::invalid(format!(
             "a filterable value has at most {} bytes, found {element_bytes}: declare it in `schema` with \"filterable\": false, \
              and with \"full_text_search\": true to search it as text; or let long texts make their attributes unfilterable, by \
-             the setting `server.long_text = \"unfilter\"` or a load's `long_text`",
+             the setting `server.long_text = \"unfilter\"` or a load's `long_text`, which leave a `tenant` attribute filterable",
             limits::FILTERABLE_VALUE_BYTES_MAX
         )));
     }

@@ -137,7 +137,7 @@ pub(super) fn declare(
         }
     }
     annotate(&mut new_schema, spec)?;
-    tenant::check(&new_schema)?;
+    tenant::check(current_schema, &new_schema)?;
     embedding::declare(current_schema, &mut new_schema, spec)?;
     Ok(new_schema)
 }

@@ -17,12 +17,21 @@ pub(super) fn check_type(name: &str, spec: &AttributeSpec) -> Result<()> {
     }
 }
 
-/// Errors: `InvalidRequest` if a schema has two such attributes, or cannot filter by its one.
-pub(super) fn check(schema: &NamespaceSchema) -> Result<()> {
-    let mut tenants = schema
+/// Errors: `InvalidRequest` if a change leaves a schema with two such attributes, or unable to filter by its one.
+pub(super) fn check(current_schema: &NamespaceSchema, new_schema: &NamespaceSchema) -> Result<()> {
+    let mut tenants = new_schema
         .attributes
         .iter()
         .filter(|(_, attribute)| attribute.tenant);
+    // Earlier versions stored schemas that break these rules. Such a schema takes every change that adds no fault.
+    let adds_no_fault = tenants.clone().all(|(name, attribute)| {
+        current_schema
+            .get(name)
+            .is_some_and(|current| current.tenant && (attribute.filterable || !current.filterable))
+    });
+    if adds_no_fault {
+        return Ok(());
+    }
     match (tenants.next(), tenants.next()) {
         (Some((first, _)), Some((second, _))) => Err(Error::invalid(format!(
             "expected one attribute with `tenant`, found `{first}` and `{second}`: set it to false for one of them"

@@ -496,3 +496,32 @@ fn concat_of_older_batches_aligns_them_to_grown_schema() {
         RowsBuilder::new(&schema, 0).finish().expect("a batch").1
     );
 }
+
+#[test]
+fn stored_schema_with_invalid_tenant_attributes_takes_changes_that_add_no_fault() {
+    let plain = spec(&[("org", "string"), ("user", "string"), ("team", "string")]);
+    let declare = |name: &str, tenant: Option<bool>| {
+        let mut change = spec(&[(name, "string")]);
+        change.attributes.get_mut(name).expect("declared").tenant = tenant;
+        change
+    };
+    for (tenants, is_filterable) in [(&["org", "user"][..], true), (&["org"], false)] {
+        let mut schema = bind_schema(&NamespaceSchema::default(), &plain, None).expect("binds");
+        for name in tenants {
+            let attribute = schema.attributes.get_mut(*name).expect("declared");
+            attribute.tenant = true;
+            attribute.filterable = is_filterable;
+        }
+        for change in [
+            declare("note", None),
+            declare("org", Some(true)),
+            declare("org", Some(false)),
+            plain.clone(),
+        ] {
+            bind_schema(&schema, &change, None).expect("adds no fault");
+        }
+        let error =
+            bind_schema(&schema, &declare("team", Some(true)), None).expect_err("another tenant");
+        assert!(error.message().contains("expected one"), "{error}");
+    }
+}
