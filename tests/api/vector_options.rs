@@ -82,3 +82,46 @@ async fn sparse_weights_keep_32_bits_and_idf_counts_the_live_documents_whatever_
     })
     .await;
 }
+
+#[tokio::test]
+async fn first_write_may_give_the_namespace_one_metric_and_a_vector_another() {
+    // Declarations are applied in the order of their names.
+    for name in ["a", "z"] {
+        let own_metric = json!({"type": "[2]f32", "ann": {"distance_metric": "dot_product"}});
+        let row = json!({"id": 1, "vector": [3, 0], name: [3, 0]});
+        let write = json!({"upsert_rows": [row], "schema": {name: own_metric}, "distance_metric": "cosine_distance"});
+        let mut declaring_both = write.clone();
+        declaring_both["schema"]["vector"] = json!({"type": "[2]f32", "ann": true});
+        let mut schema_alone = declaring_both.clone();
+        schema_alone["upsert_rows"] = Value::Null;
+        let without_vectors = json!({"upsert_rows": [{"id": 1}]});
+        for writes in [
+            &[&write, &write][..],
+            &[&declaring_both],
+            &[&without_vectors, &schema_alone, &write],
+        ] {
+            let rig = Rig::new();
+            for &write in writes {
+                rig.write(write.clone()).await;
+            }
+            for (attribute, distance) in [("vector", 0.0), (name, -3.0)] {
+                let query = json!({"rank_by": [attribute, "ANN", [1, 0]], "limit": 1});
+                assert_includes(
+                    &rig.query(query).await["rows"],
+                    json!([{"$dist": distance}]),
+                );
+            }
+        }
+        let mut only_vector = write;
+        only_vector["upsert_rows"] = json!([{"id": 1, name: [3, 0]}]);
+        Rig::new()
+            .refused(
+                "POST",
+                WRITE,
+                only_vector,
+                400,
+                "the distance metric differs",
+            )
+            .await;
+    }
+}

@@ -106,6 +106,7 @@ pub fn bind(
     let mut new_schema = schema::declare(
         current_schema,
         write.schema.as_ref(),
+        write.distance_metric,
         write.origin.is_cast(),
         format_level,
     )?;

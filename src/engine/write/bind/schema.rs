@@ -22,7 +22,7 @@ pub fn bind_schema(
     metric: Option<DistanceMetric>,
     format_level: u16,
 ) -> Result<NamespaceSchema> {
-    let mut new_schema = declare(current_schema, Some(spec), false, format_level)?;
+    let mut new_schema = declare(current_schema, Some(spec), metric, false, format_level)?;
     NewVectors::new(current_schema, format_level).admit(current_schema, &mut new_schema)?;
     finalize(&mut new_schema, Some(spec), metric)?;
     Ok(new_schema)
@@ -77,11 +77,12 @@ pub(super) fn documents_to_cast(new_schema: &NamespaceSchema, casts: &[Cast]) ->
     BoundFilter::Or(casts.iter().map(has_value).collect())
 }
 
-/// Applies all declarations except the metric, which is deferred until all vectors are known. `casts`: whether vectors may
-/// replace list attributes, and floats integers.
+/// Applies all declarations except the namespace's metric, which is deferred until all vectors are known. `requested_metric` is
+/// the request's `distance_metric`. `casts`: whether vectors may replace list attributes, and floats integers.
 pub(super) fn declare(
     current_schema: &NamespaceSchema,
     spec: Option<&SchemaSpec>,
+    requested_metric: Option<DistanceMetric>,
     casts: bool,
     format_level: u16,
 ) -> Result<NamespaceSchema> {
@@ -111,13 +112,14 @@ pub(super) fn declare(
             new_schema.add(name, spec.attributes[name].kind, old_attribute.filterable)?;
         }
     }
-    // The first metric that is declared becomes the namespace's.
+    // Unless the request names the namespace's metric, the first one that is declared becomes it.
     let mut declared_metrics = spec
         .attributes
         .values()
         .filter_map(|attribute| attribute.metric);
     let shared_metric = new_schema
         .metric
+        .or(requested_metric)
         .or_else(|| declared_metrics.find(|metric| metric.has_index()));
     // Copied and inferred schemas mention the expiry, whose type is fixed.
     for (name, attribute) in spec
@@ -410,9 +412,16 @@ pub(super) fn finalize(
         }
     }
     if !new_schema.needs_metric() {
-        return match requested_metric {
-            None => Ok(()),
-            Some(metric) => Err(Error::invalid(format!(
+        let mut attributes = new_schema.attributes.iter();
+        let own_metric = attributes.find_map(|(name, attribute)| Some((name, attribute.metric?)));
+        return match (requested_metric, own_metric) {
+            (None, _) => Ok(()),
+            (Some(metric), Some((name, own_metric))) => Err(Error::invalid(format!(
+                "attribute `{name}`: the distance metric differs: expected {}, found {}: leave out `distance_metric`, which no vector uses",
+                metric.name(),
+                own_metric.name()
+            ))),
+            (Some(metric), None) => Err(Error::invalid(format!(
                 "`distance_metric` {} given, but the namespace has no vector attribute",
                 metric.name()
             ))),

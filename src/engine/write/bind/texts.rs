@@ -99,6 +99,7 @@ impl EmbeddingPlan {
         let schema = schema::declare(
             current_schema,
             write.schema.as_ref(),
+            write.distance_metric,
             !write.has_values(),
             format_level,
         )?;
