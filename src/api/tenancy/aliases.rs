@@ -54,6 +54,9 @@ impl Tenancy {
             earlier_target.map_or(Ok(()), &check_earlier)?;
             check_target(directory, name, namespace)?;
             check_condition(change, earlier_target)?;
+            if earlier_target.is_none() {
+                check_not_a_target(directory, name)?;
+            }
             let record = AliasRecord {
                 name: name.to_string(),
                 namespace: namespace.to_string(),
@@ -149,6 +152,16 @@ fn check_target(
         )));
     }
     Ok(())
+}
+
+/// Refuses a new alias whose name other aliases stand for: they would lead nowhere, since aliases do not chain.
+fn check_not_a_target(directory: &Directory, name: &NamespaceName) -> Result<()> {
+    match directory.aliases(None).find(|(_, target)| *target == name) {
+        None => Ok(()),
+        Some((alias, _)) => Err(Error::invalid(format!(
+            "cannot create the alias `{name}`: alias `{alias}` stands for that name, and cannot stand for an alias: first switch or delete `{alias}`"
+        ))),
+    }
 }
 
 fn check_condition(change: &AliasChange, earlier_target: Option<&NamespaceName>) -> Result<()> {

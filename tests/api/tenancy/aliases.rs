@@ -6,7 +6,7 @@ use elacsym::runtime::clock::sleep_ms;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use super::{OPERATOR, Reply, Server, TENANTS, all_rows, slow_rig, upsert};
+use super::{OPERATOR, Reply, Server, TENANTS, all_rows, request_as, slow_rig, upsert};
 use crate::rig::{assert_includes, ids};
 
 const LIVE: &str = "/v1/aliases/live";
@@ -372,5 +372,68 @@ async fn repetition_of_an_interrupted_creation_takes_back_an_alias_that_hides_a_
     assert_eq!(
         ids(&server.ask(OPERATOR, "live", all_rows()).await.ok()),
         [9]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn name_becomes_an_alias_only_once_no_alias_stands_for_it() {
+    let server = Server::new().await;
+    server.fill("books", [1]).await;
+    server.point(OPERATOR, "books").await.ok();
+    let copy = json!({"copy_from_namespace": "books"});
+    server.admin("POST", "/v2/namespaces/books-1", copy).await;
+    server
+        .admin("DELETE", "/v2/namespaces/books", Value::Null)
+        .await;
+    let create = async || {
+        let body = json!({"namespace": "books-1"});
+        server
+            .call(OPERATOR, "PUT", "/v1/aliases/books", body)
+            .await
+    };
+    create().await.refused(400, "first switch or delete `live`");
+    assert_eq!(
+        server.admin("GET", "/v1/aliases", Value::Null).await,
+        json!({"aliases": [{"name": "live", "namespace": "books"}]})
+    );
+    server.point(OPERATOR, "books-1").await.ok();
+    create().await.ok();
+    for name in ["live", "books"] {
+        assert_eq!(ids(&server.ask(OPERATOR, name, all_rows()).await.ok()), [1]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idempotency_keys_and_positions_stay_with_the_namespace_when_an_alias_is_switched() {
+    let server = Server::new().await;
+    server.fill("a", [1]).await;
+    server.point(OPERATOR, "a").await.ok();
+    let write_once = async || {
+        let mut request = request_as(OPERATOR, "POST", "/v2/namespaces/live", upsert([2]));
+        let key = "once".parse().expect("a header");
+        request.headers_mut().insert("idempotency-key", key);
+        server.send(request).await.ok()
+    };
+    write_once().await;
+    let deletion = json!({"deletes": [2]});
+    let seq = server.admin("POST", "/v2/namespaces/live", deletion).await["seq"].take();
+    write_once().await;
+    assert_eq!(
+        ids(&server.ask(OPERATOR, "live", all_rows()).await.ok()),
+        [1]
+    );
+
+    server.fill("b", [1]).await;
+    server.point(OPERATOR, "b").await.ok();
+    let mut session_read = all_rows();
+    session_read["consistency"] = json!({"level": "session", "min_seq": seq});
+    server
+        .ask(OPERATOR, "live", session_read)
+        .await
+        .refused(400, "min_seq");
+    write_once().await;
+    assert_eq!(
+        ids(&server.ask(OPERATOR, "live", all_rows()).await.ok()),
+        [1, 2]
     );
 }
