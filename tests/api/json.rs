@@ -337,3 +337,26 @@ async fn order_from_the_index_equals_that_from_the_values() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn logical_bytes_of_json_include_its_index_if_it_is_filterable() {
+    let value = Value::from_iter((0..30).map(|number| (format!("key{number}"), json!(number))));
+    let text_bytes = value.to_string().len() as u64;
+    let logical_bytes = async |is_filterable: bool| {
+        let rig = Rig::new();
+        let schema = json!({"meta": {"type": "json", "filterable": is_filterable}});
+        rig.write(json!({"schema": schema, "upsert_rows": [{"id": 1, "meta": value}]}))
+            .await;
+        let metadata = rig.get("metadata").await;
+        metadata["approx_logical_bytes"].as_u64().expect("a size")
+    };
+    assert_eq!(
+        logical_bytes(false).await,
+        size_of::<u64>() as u64 + text_bytes
+    );
+    let bytes = logical_bytes(true).await;
+    assert!(
+        (2 * text_bytes..10 * text_bytes).contains(&bytes),
+        "{bytes} for {text_bytes}"
+    );
+}
