@@ -115,17 +115,17 @@ def test_hidden_path_into_a_list_hides_the_payload(processes, is_grpc):
     fill(server)
     server.call("POST", "/points/payload", {"points": [1], "payload": {"pets": [{"chip": "secret"}]}})
     client = server.client(is_grpc, server.new_key("vet", "read", "books", hidden_attributes=["payload.pets[].chip"]))
-    assert len(client.scroll("books", with_payload=False)[0]) == 6
-    has_chip = m.Filter(must=m.FieldCondition(key="pets[].chip", match=m.MatchValue(value="secret")))
-    for call in [
-        lambda: client.scroll("books"),
-        lambda: client.retrieve("books", [1]),
-        lambda: client.query_points("books", [1, 0]),
-        lambda: client.count("books", has_chip),
-        lambda: client.facet("books", "pets[].chip"),
+    for points in [
+        client.scroll("books")[0],
+        client.retrieve("books", range(6)),
+        client.query_points("books", [1, 0]).points,
     ]:
-        with pytest.raises(Exception, match="payload"):
-            call()
+        assert [point.payload or {} for point in points] == [{}] * 6
+    assert client.facet("books", "pets[].chip").hits == []
+    has_chip = m.Filter(must=m.FieldCondition(key="pets[].chip", match=m.MatchValue(value="secret")))
+    assert server.client(is_grpc, OPERATOR_KEY).count("books", has_chip).count == 1
+    with pytest.raises(Exception, match="payload"):
+        client.count("books", has_chip)
 
 
 def test_quotas_limit_batches_and_results(server):
