@@ -165,11 +165,8 @@ async fn verify_all(followers: &[Follower<'_>], is_repair: bool) -> Result<()> {
 
 pub(super) fn follow(args: &FollowArgs) -> Result<()> {
     let variable = |name: &str| {
-        config::load::environment()
-            .find(|(key, _)| key == name)?
-            .1
-            .into_string()
-            .ok()
+        let (_, value) = config::load::environment().find(|(key, _)| key == name)?;
+        Some(value.to_string_lossy().into_owned())
     };
     let address = &Address::parse(&args.database, variable)?;
     let plans = Plan::all(args, &address.database)?;

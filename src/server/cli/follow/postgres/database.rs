@@ -5,6 +5,7 @@ use serde::de::DeserializeOwned;
 
 use super::address::Address;
 use super::connection::{Connection, quote_name, quote_text};
+use super::settings::qualify_table;
 use super::table::{DESCRIPTION_SQL, Table};
 use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
@@ -77,8 +78,8 @@ impl SlotStatus {
 pub(in crate::cli::follow) struct Database<'a> {
     pub(in crate::cli::follow) address: &'a Address,
     pub(in crate::cli::follow) connection: Connection,
-    /// The table as the user has named it.
-    table_name: &'a str,
+    /// The table as the user has named it, with the schema in which it was found.
+    table_name: String,
     /// The name of the slot and of the publication.
     pub(in crate::cli::follow) slot: &'a str,
 }
@@ -90,7 +91,8 @@ impl<'a> Database<'a> {
         table_name: &'a str,
         slot: &'a str,
     ) -> Result<Self> {
-        let connection = Connection::open(address, false).await?;
+        let mut connection = Connection::open(address, false).await?;
+        let table_name = qualify_table(&mut connection, table_name).await?;
         let mut database = Self {
             address,
             connection,
@@ -140,7 +142,7 @@ impl<'a> Database<'a> {
     async fn describe_after(&mut self, statement: &str) -> Result<Table> {
         let sql = format!(
             "{statement} EXECUTE description({}, {})",
-            quote_text(self.table_name),
+            quote_text(&self.table_name),
             quote_text(self.slot)
         );
         let table: Option<Table> = self.ask(&sql).await?;

@@ -1,12 +1,21 @@
 //! The side of PostgreSQL: its protocol, its catalog and its slots. Must not know namespaces.
+//!
+//! For the way from a connection string to a session, read `parameters.rs`, `address.rs` and `login.rs`.
 
 mod address;
+mod authentication;
+mod certificate;
 mod connection;
 mod database;
+mod login;
 mod messages;
+mod parameters;
+mod password;
 mod replication;
+mod settings;
 mod table;
 mod tls;
+mod verifier;
 
 pub(super) use self::address::Address;
 pub(super) use self::connection::{Connection, quote_name, quote_text};
