@@ -7,6 +7,8 @@ data:
   ELACSYM_STORAGE__URL: s3://my-bucket/search
   ELACSYM_SERVER__SCALE_TO_ZERO: "true"
   ELACSYM_SERVER__GRPC: "off"
+  # Temporary files lie on the node's disk, and a pod that fills it is evicted.
+  ELACSYM_SERVER__MAX_SPOOL_SIZE: 1GiB
 ---
 apiVersion: serving.knative.dev/v1
 kind: Service

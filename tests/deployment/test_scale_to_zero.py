@@ -164,3 +164,26 @@ def test_commands_of_a_platform_run_with_its_variables(processes, store, path):
             server.write(1)
         else:
             assert process.wait(60) == 0
+
+
+def test_files_keep_the_contracts_of_their_platforms():
+    def read(name):
+        return yaml.safe_load((ROOT / "deploy/serverless" / name).read_text())
+
+    def mebibytes(size):
+        number, unit = re.fullmatch(r"(\d+)([MG])iB?", size).groups()
+        return int(number) * {"M": 1, "G": 1_024}[unit]
+
+    service = read("cloud-run-service.yaml")
+    assert service["metadata"]["annotations"]["run.googleapis.com/invoker-iam-disabled"] == "true"
+    (container,) = service["spec"]["template"]["spec"]["containers"]
+    variables = {entry["name"]: entry.get("value") for entry in container["env"]}
+    assert "ELACSYM_AUTH__KEY_DIGESTS" in variables
+    memory = mebibytes(container["resources"]["limits"]["memory"])
+    assert mebibytes(variables["ELACSYM_SERVER__MAX_SPOOL_SIZE"]) <= memory / 8
+
+    function = read("lambda.yaml")["Resources"]["Elacsym"]["Properties"]
+    variables = function["Environment"]["Variables"]
+    assert "ELACSYM_AUTH__KEY_DIGESTS" in variables
+    assert function["FunctionUrlConfig"]["InvokeMode"] == variables["AWS_LWA_INVOKE_MODE"].upper() == "RESPONSE_STREAM"
+    assert mebibytes(variables["ELACSYM_SERVER__MAX_SPOOL_SIZE"]) < function["EphemeralStorage"]["Size"]
