@@ -14,6 +14,7 @@ import {
   hitCount,
   serve,
   settled,
+  texts,
   tick,
   type,
   visit,
@@ -28,12 +29,15 @@ const SCREENS = {
 };
 
 for (const [screen, options] of Object.entries(SCREENS)) {
-  test(`every page and dialog passes the accessibility audit: ${screen}`, async (t) => {
+  const mark = screen === "light" ? " (quick)" : "";
+  test(`every page and dialog passes the accessibility audit: ${screen}${mark}`, async (t) => {
     const server = await serve(t);
     const [{ id }] = await documents(server, "tate");
     const page = await visit(t, server, "/", options);
+    const audited = new Set();
     async function check(name, ...steps) {
       for (const step of steps) await click(page, step);
+      audited.add(await page.title());
       assert.equal(await alerts(page), "", name);
       await audit(page, `${screen}-${name}`);
     }
@@ -71,10 +75,13 @@ for (const [screen, options] of Object.entries(SCREENS)) {
     await click(page, "Access");
     await type(page, "Name", "reader");
     await check("access", "Row-level security", "Create key");
+    await check("servers", "Servers");
     await click(page, "Health");
     await tick(page, "Live");
     await check("health", "Measure recall");
     await check("reference", "API", "/v2/namespaces/{ns}/query", "Send", "Request body", "consistency");
+    const pages = await texts(page, "header nav a");
+    assert.deepEqual(audited, new Set(pages.map((title) => `${title} · Elacsym`)));
   });
 }
 

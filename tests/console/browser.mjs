@@ -13,6 +13,7 @@ export const load = createRequire(join(process.env.ELACSYM_TEST_NODE, "package.j
 const browser = await load("playwright-core").chromium.launch({
   executablePath: process.env.ELACSYM_TEST_CHROMIUM,
   args: [
+    "--disable-background-networking",
     "--disable-gpu",
     "--disable-quic",
     "--no-proxy-server",

@@ -7,7 +7,7 @@ import { get } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 
-import { audit, call, click, documents, serve, settled, texts, tick, type, visit } from "./browser.mjs";
+import { audit, call, click, documents, serve, texts, tick, type, visit } from "./browser.mjs";
 import { startModel } from "./model.mjs";
 
 const WEB = new URL("../../src/server/http/console/web/", import.meta.url);
@@ -92,7 +92,34 @@ test("quantiles are interpolated, and counter increases allow for resets", async
   assert.deepEqual(found, [[0.5, 2, 3], Number.NaN, 4, 2]);
 });
 
-test("the API reference finds operations by their fields, and its examples are accepted", async (t) => {
+/**
+ * Opens an operation of the reference, fills in its parameters and sends its example. Returns the notice and all text.
+ * It runs within the page: Playwright's own clicks and keys, for all operations, take minutes.
+ */
+async function sendExample(operation, { existingName, namespace }) {
+  const toggled = new Promise((resolve) => operation.addEventListener("toggle", resolve, { once: true }));
+  operation.open = true;
+  await toggled;
+  const inputs = Object.fromEntries(
+    [...operation.querySelectorAll("label.field > input")].map((input) => [input.previousSibling.textContent, input]),
+  );
+  const named = inputs.id ?? inputs.name;
+  if (named) named.value = inputs.id ? "1" : existingName;
+  // Reads suggest the demo's namespace, which has no such document or backup.
+  if (named && inputs.ns) inputs.ns.value = namespace;
+  const name = operation.textContent.includes("Creates the namespace with") ? "created" : "scratch";
+  for (const input of operation.querySelectorAll("input:invalid")) input.value = name;
+  if (inputs.model) inputs.model.value = "e5";
+  operation.querySelector("form").requestSubmit();
+  const deadline = Date.now() + 120_000;
+  while (!operation.querySelector(".notice") && Date.now() < deadline) {
+    await new Promise((resolve) => setTimeout(resolve, 20));
+  }
+  operation.open = false;
+  return { notice: operation.querySelector(".notice")?.textContent ?? "no response", text: operation.textContent };
+}
+
+test("the API reference finds operations by their fields, and its examples are accepted (quick)", async (t) => {
   const server = await serve(t, await startModel(t, "e5"));
   const page = await visit(t, server, "/docs");
   await call(server, "POST", "/v2/namespaces/scratch", { upsert_rows: [{ id: 1, title: "Moby-Dick" }] });
@@ -113,34 +140,25 @@ test("the API reference finds operations by their fields, and its examples are a
   ]);
   await type(page, "Search operations and fields", "");
   // These need a file, a token, a deleted namespace or a WebSocket, or take away the document that others need.
-  const operations = await page
-    .locator(".operation")
-    .filter({
-      hasNot: page.locator("summary", { hasText: /^DELETE|\/bulk|\/undelete|\{token\}|stream|\}\/soft-delete/ }),
-    })
-    .all();
-  assert.ok(operations.length > 20);
+  const leftOut = /^DELETE|\/bulk|\/undelete|\{token\}|stream|\}\/soft-delete/;
+  const titles = await texts(page, ".operation > summary");
+  const paths = await texts(page, ".operation > summary > code");
+  const tried = [...titles.keys()].filter((index) => !leftOut.test(titles[index]));
+  assert.ok(tried.length > 20);
   const names = { "/aliases/": "live", "/embeddings/": "second", "/iceberg/": "default" };
-  for (const operation of operations) {
-    await operation.locator("summary").first().click();
-    await settled(page);
-    const path = await operation.locator("summary > code").first().textContent();
+  for (const index of tried) {
+    const operation = page.locator(".operation").nth(index);
+    const path = paths[index];
     const existingName = Object.entries(names).find(([part]) => path.includes(part))?.[1] ?? "scratch";
-    for (const input of await operation.getByLabel(/^(id|name)$/).all()) {
-      await input.fill((await operation.getByLabel("id", { exact: true }).count()) ? "1" : existingName);
-      // Reads suggest the demo's namespace, which has no such document or backup.
-      for (const ns of await operation.getByLabel("ns", { exact: true }).all())
-        await ns.fill(path.includes("/embeddings/") ? "notes" : "scratch");
-    }
-    const name = (await operation.innerText()).includes("Creates the namespace with") ? "created" : "scratch";
-    for (const input of await operation.locator("input:invalid").all()) await input.fill(name);
-    for (const input of await operation.getByLabel("model", { exact: true }).all()) await input.fill("e5");
-    await click(operation, "Send");
-    assert.match(await operation.locator(".notice").textContent(), /^Response 20[02]/, await operation.innerText());
+    const { notice, text } = await operation.evaluate(sendExample, {
+      existingName,
+      namespace: path.includes("/embeddings/") ? "notes" : "scratch",
+    });
+    assert.match(notice, /^Response 20[02]/, text);
   }
 });
 
-test("all files are served, and take less than 150 kB compressed", async (t) => {
+test("all files are served, and take less than 150 kB compressed (quick)", async (t) => {
   const server = await serve(t, {}, []);
   let bytes = 0;
   for (const path of ["", ...FILES.map((path) => `/${path}`)]) {
@@ -155,7 +173,7 @@ test("all files are served, and take less than 150 kB compressed", async (t) => 
   assert.ok(bytes < 150_000);
 });
 
-test("every locale message is used", () => {
+test("every locale message is used (quick)", () => {
   const read = (path) => readFileSync(new URL(path, WEB), "utf8");
   const code = FILES.filter((path) => !path.startsWith("locales"))
     .map(read)

@@ -67,6 +67,7 @@ def test_large_transaction_with_new_keys_keeps_large_values_across_kills(rig):
     assert rig.documents() == table(rig, ["body"])
 
 
+@pytest.mark.quick
 def test_copy_resumes_after_a_kill_and_gives_way_to_a_migration(rig):
     rig.sql("create table items (id int primary key, body text)")
     rig.sql("insert into items select id, 'old' from generate_series(1, 20000) id")
@@ -145,6 +146,7 @@ def test_row_that_cannot_be_stored_is_set_aside_until_it_is_changed(rig):
     assert rig.documents() == table(rig, ["counts", "details", "body"])
 
 
+@pytest.mark.quick
 def test_one_process_follows_tables_with_any_key(rig):
     rig.sql(
         'create table "Odd ""one""" ("a\'b" text, at date, price numeric,'

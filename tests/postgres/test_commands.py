@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import threading
 
+import pytest
 from processes import eventually
 from rig import OWNER, kill
 
@@ -85,6 +86,7 @@ def test_tls_is_verified_as_asked_and_no_password_is_shown(rig):
     assert "cret" not in "".join([*outputs, follower.log.read_text()])
 
 
+@pytest.mark.quick
 def test_verify_names_exactly_the_damage_beside_writes_and_repair_mends_it(rig):
     rig.sql(TABLE)
     rig.follow()
@@ -123,6 +125,7 @@ def test_follower_and_verify_keep_within_the_quotas_of_batches_and_results(rig):
     assert "found 2 differences" in rig.run("--verify", status=1)
 
 
+@pytest.mark.quick
 def test_stop_ends_all_followers_and_leaves_only_the_documents(rig):
     rig.sql(TABLE)
     followers = [rig.follow(), rig.follow(until="waiting to take over")]
