@@ -28,6 +28,7 @@ class Postgres:
         self.configure(fsync="off", timezone="Asia/Kathmandu", extra_float_digits=-3)
         self.start()
         self.sql("create extension vector")
+        self.version = int(self.sql("show server_version_num")[0][0]) // 10_000
         self.has_new_vectors = bool(self.sql("select from pg_type where typname = 'halfvec'"))
         return self
 
@@ -52,8 +53,13 @@ class Postgres:
         self.run("pg_ctl", "-m", mode, "-w", "stop")
         self.start()
 
+    def use_new_database(self, name, encoding):
+        self.sql(f"create database {name} encoding '{encoding}' template template0")
+        self.url = f"{self.url.rsplit('/', 1)[0]}/{name}"
+
     def connect(self):
-        return psycopg.connect(self.url, autocommit=True, options="-c extra_float_digits=3 -c timezone=UTC")
+        options = "-c extra_float_digits=3 -c timezone=UTC"
+        return psycopg.connect(self.url, autocommit=True, client_encoding="UTF8", options=options)
 
     def sql(self, statements, *parameters):
         with self.connect() as connection:
@@ -112,6 +118,10 @@ class Rig:
         assert status == 200, text
         return json.loads(text)
 
+    def slots_and_publications(self):
+        rows = self.sql("select pubname from pg_publication union all select slot_name from pg_replication_slots")
+        return [name for (name,) in rows]
+
     def cursor(self, name="items"):
         return json.loads(self.get(f"/v2/namespaces/{name}/metadata")["positions"]["postgres"]["cursor"])
 
@@ -122,6 +132,10 @@ class Rig:
 def kill(process):
     process.kill()
     process.wait()
+
+
+def await_line(process, part):
+    eventually(lambda: part in process.log.read_text())
 
 
 def metrics(address):

@@ -1,6 +1,6 @@
 //! A batch as the fields of a write. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
@@ -57,21 +57,29 @@ fn push_row(
     output.push('}');
 }
 
-/// The attributes that have a text which is too long for a filter, by their places.
-fn long_texts(mapping: &ColumnMap, batch: &Batch) -> BTreeSet<usize> {
-    let fields = batch
-        .rows
-        .values()
-        .flatten()
-        .flat_map(|version| version.fields.iter().enumerate());
-    let is_long = |(place, field): &(usize, &Field)| matches!(field, Field::Json(value) if mapping.attributes[*place].kind.has_long_text(value));
-    fields.filter(is_long).map(|(place, _)| place).collect()
+/// For the place of an attribute, a row whose text there is too long for a filter.
+pub(super) type LongTexts = BTreeMap<usize, Key>;
+
+pub(super) fn long_texts(mapping: &ColumnMap, batch: &Batch) -> LongTexts {
+    let mut long_texts = LongTexts::new();
+    for (key, version) in &batch.rows {
+        let fields = version.iter().flat_map(|version| &version.fields);
+        for (place, field) in fields.enumerate() {
+            if let Field::Json(value) = field
+                && !long_texts.contains_key(&place)
+                && mapping.attributes[place].kind.has_long_text(value)
+            {
+                long_texts.insert(place, key.clone());
+            }
+        }
+    }
+    long_texts
 }
 
-/// The fields, each after a comma. A row with unchanged fields becomes a patch, and a long text makes its attribute unfilterable.
-pub(super) fn encode(mapping: &ColumnMap, batch: &Batch) -> String {
+/// The fields, each after a comma. A row with unchanged fields becomes a patch, and the attributes of `long_texts` become unfilterable.
+pub(super) fn encode(mapping: &ColumnMap, batch: &Batch, long_texts: &LongTexts) -> String {
     let mut output = String::with_capacity(batch.size.bytes);
-    let unfilterable = Map::from_iter(long_texts(mapping, batch).into_iter().map(|place| {
+    let unfilterable = Map::from_iter(long_texts.keys().map(|&place| {
         let attribute = &mapping.attributes[place];
         let mut declaration = attribute.kind.declaration();
         declaration["filterable"] = false.into();

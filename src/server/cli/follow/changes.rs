@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::postgres::UNDECODABLE;
 use super::values::Conversion;
 use crate::types::position::Lsn;
 
@@ -64,11 +65,14 @@ impl Key {
 
 impl std::fmt::Display for Key {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "({:.200})",
-            self.parts.join(", ").escape_debug().to_string()
-        )
+        let parts = self
+            .parts
+            .iter()
+            .map(|part| match part.strip_prefix(UNDECODABLE) {
+                Some(escaped) => escaped.to_owned(),
+                None => part.escape_debug().to_string(),
+            });
+        write!(f, "({:.200})", Vec::from_iter(parts).join(", "))
     }
 }
 

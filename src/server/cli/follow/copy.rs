@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use super::changes::{Batch, Change, Key, Size};
 use super::cursor::State;
 use super::decoder::{Decoder, Event};
+use super::guard::giving_way;
 use super::mapping::ColumnMap;
-use super::postgres::{Connection, Snapshot, Stream};
+use super::postgres::{Connection, Snapshot, Stream, Table};
 use super::session::{LOOKUP_ROWS, Session, Source, next_row, observe, patiently};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::runtime::clock::within_ms;
 use crate::types::Clock;
 use crate::types::position::Lsn;
@@ -20,6 +21,7 @@ use crate::types::position::Lsn;
 const EMBEDDED_ROWS: usize = 256;
 /// The longest key that the cursor takes. After a longer one, a resumed copy repeats some rows.
 const CURSOR_KEY_BYTES_MAX: usize = 1_500;
+const TASK: &str = "the copy";
 const REPORT_MS: u64 = 5_000;
 /// The silence after which a stream is asked for its position, milliseconds.
 const SILENCE_MS: u64 = 500;
@@ -33,7 +35,7 @@ pub(super) struct ChangedKeys {
 }
 
 impl ChangedKeys {
-    pub(super) fn new(stream: Stream, table: u32, start: Lsn, end: Lsn) -> Self {
+    pub(super) fn new(stream: Stream, table: &Table, start: Lsn, end: Lsn) -> Self {
         Self {
             stream,
             decoder: Decoder::new(table, start),
@@ -130,16 +132,9 @@ impl Session<'_> {
         .await
     }
 
-    /// Commits rows of the snapshot. Its lock would hold up a migration, and with that the application, so the copy gives way.
     async fn commit_copied(&mut self, batch: Batch) -> Result<()> {
         self.source.status = observe(self.source.follower, &mut self.source.database).await?;
-        self.commit(batch).await?;
-        if self.source.database.is_awaited(&self.source.table).await? {
-            return Err(Error::unavailable(
-                "the copy has given way to a statement that needs the table alone",
-            ));
-        }
-        Ok(())
+        self.commit(batch).await
     }
 
     /// Copies the rows after the cursor's key, and ends in the state `Following`.
@@ -150,18 +145,39 @@ impl Session<'_> {
             "copying {} into `{}`, as of {}",
             self.source.table.name, self.replica.name, snapshot.position
         ));
+        let backend = snapshot.backend.clone();
+        let last_batch = giving_way(
+            follower,
+            &backend,
+            TASK,
+            self.copy_full_batches(&mut snapshot),
+        )
+        .await?;
+        drop(snapshot);
+        self.check_shape().await?;
+        self.cursor.state = State::Following;
+        self.cursor.last_key.clear();
+        self.commit(last_batch).await?;
+        follower.metrics.copying.set(0);
+        follower.say(format_args!("copied {} rows", self.cursor.rows_copied));
+        Ok(())
+    }
+
+    /// Returns the rows that remain.
+    async fn copy_full_batches(&mut self, snapshot: &mut Snapshot) -> Result<Batch> {
+        let follower = self.source.follower;
         let sql = self
             .source
             .mapping
             .rows_after_sql(&self.source.table, &self.cursor.last_key);
         snapshot.connection.start(&sql).await?;
         let mut reported_ms = follower.clock.monotonic_ms();
-        let last_batch = loop {
+        loop {
             let mut batch = Batch::default();
-            let last_key = self.fill(&mut batch, &mut snapshot).await?;
+            let last_key = self.fill(&mut batch, snapshot).await?;
             self.cursor.rows_copied += batch.size.rows as u64;
             let Some(last_key) = last_key else {
-                break batch;
+                return Ok(batch);
             };
             if last_key.iter().map(String::len).sum::<usize>() <= CURSOR_KEY_BYTES_MAX {
                 self.cursor.last_key = last_key;
@@ -174,15 +190,7 @@ impl Session<'_> {
                     self.cursor.rows_copied
                 ));
             }
-        };
-        drop(snapshot);
-        self.check_shape().await?;
-        self.cursor.state = State::Following;
-        self.cursor.last_key.clear();
-        self.commit(last_batch).await?;
-        follower.metrics.copying.set(0);
-        follower.say(format_args!("copied {} rows", self.cursor.rows_copied));
-        Ok(())
+        }
     }
 
     /// Brings the documents to a new snapshot, and copies the rest from it.
@@ -197,10 +205,19 @@ impl Session<'_> {
             .source
             .snapshot(&follower.temporary_slot(), true)
             .await?;
+        let backend = snapshot.backend.clone();
+        giving_way(follower, &backend, TASK, self.catch_up(&mut snapshot)).await?;
+        self.cursor.lsn = snapshot.position;
+        self.copy(snapshot).await
+    }
+
+    /// Reads the rows again that have changed between the cursor and the snapshot.
+    async fn catch_up(&mut self, snapshot: &mut Snapshot) -> Result<()> {
+        let follower = self.source.follower;
         let stream = Stream::open(follower.address, &follower.plan.slot, self.cursor.lsn).await?;
         let mut changed = ChangedKeys::new(
             stream,
-            self.source.table.id,
+            &self.source.table,
             self.cursor.lsn,
             snapshot.position,
         );
@@ -210,12 +227,9 @@ impl Session<'_> {
                     .abandon("the whole table has changed since its copy began")
                     .await);
             };
-            self.read_again(&Vec::from_iter(keys), &mut snapshot)
-                .await?;
+            self.read_again(&Vec::from_iter(keys), snapshot).await?;
         }
-        drop(changed);
-        self.cursor.lsn = snapshot.position;
-        self.copy(snapshot).await
+        Ok(())
     }
 
     async fn read_again(&mut self, keys: &[Key], snapshot: &mut Snapshot) -> Result<()> {

@@ -28,6 +28,9 @@ pub(super) struct Shape {
     pub(super) mapping: String,
     file: u32,
     revision: String,
+    /// `None`, like `types`, in the cursor of an older follower.
+    attachments: Option<String>,
+    types: Option<String>,
 }
 
 impl Shape {
@@ -39,6 +42,8 @@ impl Shape {
             mapping: mapping.fingerprint(),
             file: table.file,
             revision: mapping.revision(),
+            attachments: Some(table.attachments.clone()),
+            types: Some(mapping.type_definitions()),
         }
     }
 
@@ -54,12 +59,17 @@ impl Shape {
                 "the table or its publication was replaced",
             ),
             (
-                self.partitions != later.partitions,
+                self.partitions != later.partitions
+                    || (self.attachments.is_some() && self.attachments != later.attachments),
                 "the partitions have changed",
             ),
             (
                 self.mapping != later.mapping,
                 "the columns or their flags have changed",
+            ),
+            (
+                self.types.is_some() && self.types != later.types,
+                "the type of a column was altered",
             ),
             // Either alone changes no value: VACUUM FULL makes a new file, and SET DEFAULT alters a column.
             (

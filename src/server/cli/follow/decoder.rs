@@ -2,7 +2,7 @@
 
 use super::changes::Change;
 use super::mapping::ColumnMap;
-use super::postgres::{Cell, Message, Relation};
+use super::postgres::{Cell, Column, Message, Relation, Table};
 use crate::error::Result;
 use crate::types::Timestamp;
 use crate::types::position::Lsn;
@@ -13,13 +13,14 @@ pub(super) enum Event {
     Progress,
     /// The database asks whether the follower lives.
     Ping,
-    /// The rows that follow have other columns than the mapping.
+    /// The rows that follow have other columns than the mapping, or are not named by its key.
     OtherColumns,
     Nothing,
 }
 
 pub(super) struct Decoder {
     table: u32,
+    is_partitioned: bool,
     /// For each column of the mapping, its place in the rows of the stream.
     places: Vec<usize>,
     /// All transactions before this have been read, as of this time of the database.
@@ -29,10 +30,26 @@ pub(super) struct Decoder {
     pub(super) transaction: Option<Lsn>,
 }
 
+fn place_of(mapping: &ColumnMap, relation: &Relation<'_>, column: &Column) -> Option<usize> {
+    relation.columns.iter().position(|sent| {
+        sent.type_id == column.type_id
+            && sent.modifier == column.modifier
+            && mapping.charset.decode(sent.name) == column.name
+    })
+}
+
+/// Whether updates and deletes name their rows by the key. The catalog does not show a replica identity that was another for a while.
+fn logs_key(mapping: &ColumnMap, relation: &Relation<'_>) -> bool {
+    mapping.key_columns().iter().all(|column| {
+        place_of(mapping, relation, column).is_some_and(|place| relation.columns[place].is_identity)
+    })
+}
+
 impl Decoder {
-    pub(super) fn new(table: u32, start: Lsn) -> Self {
+    pub(super) fn new(table: &Table, start: Lsn) -> Self {
         Self {
-            table,
+            table: table.id,
+            is_partitioned: table.is_partitioned(),
             places: Vec::new(),
             reached: start,
             reached_at: None,
@@ -65,6 +82,13 @@ impl Decoder {
                     Event::Nothing
                 }
             }
+            // A partition's rows are sent as the table's, but are logged with the partition's own replica identity.
+            Message::Relation(relation)
+                if (relation.table == self.table || self.is_partitioned)
+                    && !logs_key(mapping, &relation) =>
+            {
+                Event::OtherColumns
+            }
             Message::Relation(relation) if relation.table == self.table => {
                 self.learn(mapping, &relation)
             }
@@ -86,10 +110,10 @@ impl Decoder {
     }
 
     fn learn(&mut self, mapping: &ColumnMap, relation: &Relation<'_>) -> Event {
-        let places = mapping.columns.iter().map(|column| {
-            let expected = (column.name.as_str(), column.type_id, column.modifier);
-            relation.columns.iter().position(|found| *found == expected)
-        });
+        let places = mapping
+            .columns
+            .iter()
+            .map(|column| place_of(mapping, relation, column));
         let Some(places) = places.collect() else {
             return Event::OtherColumns;
         };

@@ -1,12 +1,16 @@
 //! The columns of a table as an id and attributes. Pure.
 
+use std::sync::Arc;
+
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::changes::{Field, Key, Row};
 use super::plan::{Choice, Plan};
-use super::postgres::{Cell, Column, Table, quote_name, quote_text};
+use super::postgres::{
+    Cell, Charset, Column, Table, UNDECODABLE, quote_name, quote_value, unconverted,
+};
 use super::values::{Conversion, Element, Kind, quote};
 use crate::error::{Error, Result};
 use crate::types::limits::ID_BYTES_MAX;
@@ -35,6 +39,7 @@ pub(super) struct ColumnMap {
     pub(super) attributes: Vec<Attribute>,
     /// The fields of the write that creates a namespace for it.
     pub(super) creation: Value,
+    pub(super) charset: Arc<Charset>,
 }
 
 fn operand<'a>(choices: &[Choice<'a>], column: &Column) -> Option<&'a str> {
@@ -82,24 +87,27 @@ fn chosen_columns(plan: &Plan<'_>, table: &Table) -> Result<Vec<Column>> {
             && (is_default || plan.named_columns().any(|name| name == column.name))
     });
     let columns = Vec::from_iter(key.chain(others).cloned());
-    match columns.iter().find(|column| column.is_generated) {
+    match columns.iter().find(|column| !table.can_send(column)) {
         None => Ok(columns),
         Some(column) => Err(Error::invalid(format!(
-            "`{}` of {} is generated, and PostgreSQL sends no changes of such a column: follow those that it is made of",
+            "`{}` of {} is generated, and PostgreSQL sends such a column only from version 18 and if it is STORED: follow those that it is made of",
             column.name, table.name
         ))),
     }
 }
 
-/// Fits a text into an id. One that looks like a result is shortened too, so that no row can take the id of another.
-fn shorten(text: &str) -> String {
+fn ends_in_hash(text: &str) -> bool {
     let suffix = text
         .len()
         .checked_sub(ID_HASH_BYTES)
         .and_then(|start| text.get(start..)?.strip_prefix('~'));
-    let looks_shortened =
-        suffix.is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
-    if (1..=ID_BYTES_MAX).contains(&text.len()) && !looks_shortened {
+    suffix.is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+}
+
+/// Fits a text into an id. One that looks like a result is shortened too, so that no row can take the id of another.
+fn shorten(text: &str) -> String {
+    let readable = text.split(UNDECODABLE).next().unwrap_or_default();
+    if (1..=ID_BYTES_MAX).contains(&text.len()) && !ends_in_hash(text) && readable == text {
         return text.to_owned();
     }
     let digits = String::from_iter(
@@ -109,14 +117,23 @@ fn shorten(text: &str) -> String {
     );
     format!(
         "{}~{digits}",
-        &text[..text.floor_char_boundary(ID_BYTES_MAX - ID_HASH_BYTES)]
+        &readable[..readable.floor_char_boundary(ID_BYTES_MAX - ID_HASH_BYTES)]
     )
 }
 
 impl ColumnMap {
     /// Errors: `InvalidRequest` for flags that do not fit the table.
-    pub(super) fn new(plan: &Plan<'_>, table: &Table) -> Result<Self> {
+    pub(super) fn new(plan: &Plan<'_>, table: &Table, charset: Arc<Charset>) -> Result<Self> {
         let columns = chosen_columns(plan, table)?;
+        if let Some(column) = columns
+            .iter()
+            .find(|column| charset.has_garbled(&column.name))
+        {
+            return Err(Error::invalid(format!(
+                "{}: expected UTF-8 in the name of the column `{}`, found other bytes: rename the column, or leave it out with --columns",
+                table.name, column.name
+            )));
+        }
         let n_key_columns = table.key.len();
         let (id_kind, id_type) = match &columns[..n_key_columns.min(columns.len())] {
             [column]
@@ -174,6 +191,7 @@ impl ColumnMap {
             id_kind,
             attributes,
             creation,
+            charset,
         })
     }
 
@@ -207,6 +225,36 @@ impl ColumnMap {
         format!("{:016x}", xxh3_64(versions.join(",").as_bytes()))
     }
 
+    /// A hash that changes whenever a type within one of its columns is altered so that values are printed otherwise.
+    pub(super) fn type_definitions(&self) -> String {
+        let definitions = self
+            .columns
+            .iter()
+            .filter_map(|column| column.definition.as_deref());
+        format!(
+            "{:016x}",
+            xxh3_64(String::from_iter(definitions).as_bytes())
+        )
+    }
+
+    pub(super) fn key_columns(&self) -> &[Column] {
+        &self.columns[..self.n_key_columns]
+    }
+
+    /// Whether a column of the key is no attribute, although an id may not show it.
+    pub(super) fn hides_id_column(&self) -> bool {
+        let in_key = self
+            .attributes
+            .iter()
+            .filter(|attribute| attribute.column < self.n_key_columns);
+        self.id_kind == Element::Text && in_key.count() < self.n_key_columns
+    }
+
+    /// Whether the document of a row does not show its whole key.
+    pub(super) fn hides_key(&self, key: &Key) -> bool {
+        ends_in_hash(key.id.trim_end_matches('"')) && self.hides_id_column()
+    }
+
     pub(super) fn has_embeddings(&self) -> bool {
         self.attributes
             .iter()
@@ -219,7 +267,10 @@ impl ColumnMap {
         let parts = cells
             .iter()
             .take(self.n_key_columns)
-            .map(|cell| cell.text().map(str::to_owned));
+            .map(|cell| match cell {
+                Cell::Text(bytes) => Some(self.charset.decode(bytes).into_owned()),
+                Cell::Null | Cell::Unchanged => None,
+            });
         let parts: Vec<String> = parts.collect::<Option<_>>().ok_or_else(missing)?;
         let id = match (self.id_kind, &parts[..]) {
             (Element::Int, [part]) => part
@@ -240,24 +291,39 @@ impl ColumnMap {
         Ok(Key { id, parts })
     }
 
+    fn check_text(&self, place: usize, text: &str) -> Conversion<()> {
+        if !text.starts_with(UNDECODABLE) {
+            return Ok(());
+        }
+        Err(format!(
+            "`{}`: cannot convert its bytes from {} to UTF-8: correct the value",
+            self.columns[place].name, self.charset.name
+        ))
+    }
+
     /// Converts a row with all its columns. Errors: as [`key`](Self::key).
     pub(super) fn row(&self, cells: &[Cell<'_>]) -> Result<Row> {
         let field = |attribute: &Attribute| match cells[attribute.column] {
             Cell::Null => Ok(Field::Absent),
             Cell::Unchanged => Ok(Field::Unchanged),
-            Cell::Text(text) => match attribute.kind.convert(text) {
-                Ok(value) => Ok(value.map_or(Field::Absent, Field::Json)),
-                Err(problem) => Err(format!(
-                    "`{}`: {problem}",
-                    self.columns[attribute.column].name
-                )),
-            },
+            Cell::Text(bytes) => {
+                let text = self.charset.decode(bytes);
+                self.check_text(attribute.column, &text)?;
+                match attribute.kind.convert(&text) {
+                    Ok(value) => Ok(value.map_or(Field::Absent, Field::Json)),
+                    Err(problem) => Err(format!(
+                        "`{}`: {problem}",
+                        self.columns[attribute.column].name
+                    )),
+                }
+            }
         };
-        let fields: Conversion<_> = self.attributes.iter().map(field).collect();
-        Ok(Row {
-            key: self.key(cells)?,
-            fields,
-        })
+        let key = self.key(cells)?;
+        let mut parts = key.parts.iter().enumerate();
+        let fields = parts
+            .try_for_each(|(place, part)| self.check_text(place, part))
+            .and_then(|()| self.attributes.iter().map(field).collect());
+        Ok(Row { key, fields })
     }
 
     fn list(&self, n_columns: usize) -> String {
@@ -270,37 +336,79 @@ impl ColumnMap {
         .join(", ")
     }
 
+    /// Whether one comparison of rows can name the operators for all columns of the key. No schema but the catalog is searched.
+    fn has_builtin_operators(&self) -> bool {
+        self.key_columns()
+            .iter()
+            .all(|column| column.operator_schema.is_none())
+    }
+
+    /// The condition that the first columns of the key equal `parts`, but for the last of those, which is compared by `operator`.
+    fn key_comparison(&self, parts: &[String], operator: &str) -> String {
+        let comparisons =
+            self.columns
+                .iter()
+                .zip(parts)
+                .enumerate()
+                .map(|(place, (column, part))| {
+                    format!(
+                        "{} OPERATOR({}.{}) {}",
+                        quote_name(&column.name),
+                        quote_name(column.operator_schema.as_deref().unwrap_or("pg_catalog")),
+                        if place + 1 == parts.len() {
+                            operator
+                        } else {
+                            "="
+                        },
+                        quote_value(part)
+                    )
+                });
+        Vec::from_iter(comparisons).join(" AND ")
+    }
+
     /// The query for all rows in the order of the key, after this one unless it is empty.
     pub(super) fn rows_after_sql(&self, table: &Table, parts: &[String]) -> String {
         let key = self.list(self.n_key_columns);
         let condition = if parts.is_empty() {
             "true".to_owned()
-        } else {
+        } else if self.has_builtin_operators() {
             format!("({key}) > {}", tuple(parts))
+        } else {
+            let later =
+                (1..=parts.len()).map(|n_parts| self.key_comparison(&parts[..n_parts], ">"));
+            format!(
+                "{} AND ({})",
+                self.key_comparison(&parts[..1], ">="),
+                Vec::from_iter(later).join(" OR ")
+            )
         };
-        format!(
+        unconverted(&format!(
             "SELECT {} FROM {} WHERE {condition} ORDER BY {key}",
             self.list(usize::MAX),
             table.source()
-        )
+        ))
     }
 
     /// The query for the rows with these keys.
     pub(super) fn rows_of_sql(&self, table: &Table, keys: &[Key]) -> String {
-        let tuples = Vec::from_iter(keys.iter().map(|key| tuple(&key.parts))).join(", ");
-        format!(
-            "SELECT {} FROM {} WHERE ({}) IN ({tuples})",
+        let condition = if self.has_builtin_operators() {
+            let tuples = Vec::from_iter(keys.iter().map(|key| tuple(&key.parts))).join(", ");
+            format!("({}) IN ({tuples})", self.list(self.n_key_columns))
+        } else {
+            Vec::from_iter(keys.iter().map(|key| self.key_comparison(&key.parts, "="))).join(" OR ")
+        };
+        unconverted(&format!(
+            "SELECT {} FROM {} WHERE {condition}",
             self.list(usize::MAX),
-            table.source(),
-            self.list(self.n_key_columns)
-        )
+            table.source()
+        ))
     }
 }
 
 fn tuple(parts: &[String]) -> String {
     format!(
         "({})",
-        Vec::from_iter(parts.iter().map(|part| quote_text(part))).join(", ")
+        Vec::from_iter(parts.iter().map(|part| quote_value(part))).join(", ")
     )
 }
 

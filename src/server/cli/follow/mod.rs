@@ -3,18 +3,21 @@
 //! Each table has its own slot and runs on its own. All state is in the namespace's position, which commits with the rows on
 //! condition of the one before: a follower may die at any moment, and a second one changes nothing twice.
 //!
-//! Read `start.rs` first, then `copy.rs`, `stream.rs` and `session.rs`.
+//! Read `start.rs` first, then `copy.rs`, `stream.rs` and `session.rs`. `guard.rs` and `refusal.rs` protect the database.
 
 mod body;
 mod changes;
 mod copy;
 mod cursor;
 mod decoder;
+mod guard;
 mod limit;
 mod mapping;
 mod metrics;
+mod notes;
 mod plan;
 mod postgres;
+mod refusal;
 mod replica;
 mod session;
 mod start;
@@ -23,6 +26,7 @@ mod stream;
 mod values;
 mod verify;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +37,8 @@ use self::limit::Limit;
 use self::mapping::ColumnMap;
 use self::metrics::{Metrics, TableMetrics};
 use self::plan::Plan;
-use self::postgres::{Address, Database};
+use self::postgres::{Address, Charset, Database, Lookout, Table};
+use self::verify::Verdict;
 use super::client::{Client, with_client};
 use super::follow_args::FollowArgs;
 use crate::config;
@@ -41,6 +46,7 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::shutdown::listen_for_signals;
 use crate::runtime::{Shutdown, SystemClock};
+use crate::types::lock::Mutex;
 use crate::types::{Clock, limits};
 
 /// The first and the longest pause after a failure, milliseconds.
@@ -51,6 +57,7 @@ const RETRY_MS_MAX: u64 = 3_200;
 struct Follower<'a> {
     args: &'a FollowArgs,
     address: &'a Address,
+    lookout: &'a Lookout<'a>,
     client: &'a Client,
     clock: &'a SystemClock,
     plan: Plan<'a>,
@@ -58,11 +65,23 @@ struct Follower<'a> {
     limit: Limit,
     /// From then on the database keeps WAL for it, so no error ends the command.
     has_started: AtomicBool,
+    /// The notes that were printed.
+    notes: Mutex<BTreeSet<String>>,
+    /// The encoding of the database, as it was last read.
+    charset: Mutex<Option<Arc<Charset>>>,
 }
 
 impl Follower<'_> {
     fn say(&self, message: fmt::Arguments<'_>) {
         eprintln!("{}: {message}", self.plan.name);
+    }
+
+    fn say_once(&self, note: String) {
+        let mut notes = self.notes.lock();
+        if !notes.contains(&note) {
+            self.say(format_args!("{note}"));
+            notes.insert(note);
+        }
     }
 
     fn note_start(&self) {
@@ -81,29 +100,49 @@ impl Follower<'_> {
         format!("{}_{:08x}", self.plan.slot, self.clock.now().0 as u32)
     }
 
+    async fn charset(&self, database: &mut Database<'_>) -> Result<Arc<Charset>> {
+        let encoding = database.encoding().await?;
+        let known = self.charset.lock().clone();
+        if let Some(charset) = known.filter(|charset| charset.name == encoding) {
+            return Ok(charset);
+        }
+        let charset = Arc::new(database.charset(&encoding).await?);
+        *self.charset.lock() = Some(Arc::clone(&charset));
+        Ok(charset)
+    }
+
+    /// Maps the columns of a table that can be followed, and tells what that leaves out. Errors: `InvalidRequest`.
+    fn map(&self, table: &Table, charset: Arc<Charset>) -> Result<ColumnMap> {
+        table.check()?;
+        let mapping = ColumnMap::new(&self.plan, table, charset)?;
+        for note in notes::omissions(&self.plan, table, &mapping) {
+            self.say_once(note);
+        }
+        Ok(mapping)
+    }
+
     /// Checks the database and the flags, and creates nothing.
     async fn check(&self, all_slots: &[&str]) -> Result<()> {
         let mut database = self.connect().await?;
         let table = database.describe().await?;
-        table.check()?;
-        let mapping = ColumnMap::new(&self.plan, &table)?;
-        let can_read = mapping.columns.iter().all(|column| column.is_readable);
-        if database.check_setup(&table, can_read, all_slots).await?
+        if let Err(reason) = table.check() {
+            if let Err(error) = refusal::clean_up(self, &mut database, &table).await {
+                self.say(format_args!(
+                    "{}: end the following with --stop",
+                    error.message()
+                ));
+            }
+            return Err(reason);
+        }
+        let mapping = self.map(&table, self.charset(&mut database).await?)?;
+        if database
+            .check_setup(&table, &mapping.columns, all_slots)
+            .await?
             && all_slots.first() == Some(&self.plan.slot.as_str())
         {
             eprintln!(
                 "warning: while no follower runs, its slot keeps WAL until the disk is full: set `max_slot_wal_keep_size`, or end it with --stop"
             );
-        }
-        for column in table
-            .columns
-            .iter()
-            .filter(|column| column.is_generated && self.plan.columns.is_empty())
-        {
-            self.say(format_args!(
-                "leaving out the generated column `{}`, whose changes PostgreSQL does not send",
-                column.name
-            ));
         }
         Ok(())
     }
@@ -138,7 +177,20 @@ impl Follower<'_> {
     }
 }
 
-async fn follow_all(followers: &[Follower<'_>]) -> Result<()> {
+async fn follow_all(lookout: &Lookout<'_>, followers: &[Follower<'_>]) -> Result<()> {
+    // Before any check can end the command, since an earlier follower's publication may be stopping the application.
+    if let Some(first) = followers.first() {
+        first
+            .persist(|| guard::inspect_publications(lookout, followers))
+            .await?;
+    }
+    tokio::select! {
+        outcome = check_and_run(followers) => outcome,
+        outcome = guard::watch_publications(lookout, followers) => outcome,
+    }
+}
+
+async fn check_and_run(followers: &[Follower<'_>]) -> Result<()> {
     let slots = Vec::from_iter(followers.iter().map(|follower| follower.plan.slot.as_str()));
     for follower in followers {
         follower.persist(|| follower.check(&slots)).await?;
@@ -151,16 +203,12 @@ async fn follow_all(followers: &[Follower<'_>]) -> Result<()> {
     try_join_all(runs).await.map(drop)
 }
 
-async fn verify_all(followers: &[Follower<'_>], is_repair: bool) -> Result<()> {
-    let mut are_equal = true;
+async fn verify_all(followers: &[Follower<'_>]) -> Result<()> {
+    let mut worst = Verdict::Equal;
     for follower in followers {
-        are_equal &= verify::verify(follower).await?;
+        worst = worst.max(verify::verify(follower).await?);
     }
-    if are_equal {
-        Ok(())
-    } else {
-        Err(verify::differences_error(is_repair))
-    }
+    worst.into_result()
 }
 
 pub(super) fn follow(args: &FollowArgs) -> Result<()> {
@@ -178,6 +226,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result<()> {
         )));
     }
     let clock = &SystemClock::new();
+    let lookout = &Lookout::new(address);
     let metrics = Arc::new(Metrics::new(
         &Vec::from_iter(plans.iter().map(|plan| plan.name.as_str())),
         clock,
@@ -187,16 +236,19 @@ pub(super) fn follow(args: &FollowArgs) -> Result<()> {
             |(plan, metrics)| Follower {
                 args,
                 address,
+                lookout,
                 client,
                 clock,
                 plan,
                 metrics,
                 limit: Limit::new(commit_bytes),
                 has_started: AtomicBool::new(false),
+                notes: Mutex::new(BTreeSet::new()),
+                charset: Mutex::new(None),
             },
         ));
         if args.verify {
-            return verify_all(&followers, args.repair).await;
+            return verify_all(&followers).await;
         }
         if args.stop {
             let mut outcome = Ok(());
@@ -206,7 +258,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result<()> {
             return outcome;
         }
         tokio::select! {
-            outcome = follow_all(&followers) => outcome,
+            outcome = follow_all(lookout, &followers) => outcome,
             outcome = Arc::clone(&metrics).serve(args.metrics_listen.as_deref()) => outcome,
             () = listen_for_signals(Shutdown::new())? => Ok(()),
         }

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::body::{self, LongTexts};
+use super::changes::Batch;
 use super::cursor::{Cursor, State};
+use super::mapping::ColumnMap;
 use crate::cli::client::{Call, Client, NamespaceCall};
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::runtime::clock::within_ms;
@@ -65,8 +68,25 @@ impl<'a> Replica<'a> {
         Cursor::parse(&self.position)
     }
 
-    async fn call(&self, call: NamespaceCall<'_>) -> Result<Value> {
+    pub(super) async fn call(&self, call: NamespaceCall<'_>) -> Result<Value> {
         in_time(self.client.call_namespace(&self.name, call)).await
+    }
+
+    /// The long texts of a batch whose attributes must become unfilterable. The tenant attribute cannot, so the server refuses that row.
+    pub(super) async fn long_filterable_texts(
+        &self,
+        mapping: &ColumnMap,
+        batch: &Batch,
+    ) -> Result<LongTexts> {
+        let mut long_texts = body::long_texts(mapping, batch);
+        if !long_texts.is_empty() {
+            let schema = self.call(NamespaceCall::Schema).await?;
+            long_texts.retain(|place, _| {
+                let attribute = &schema[&mapping.attributes[*place].name];
+                attribute["filterable"] == true && attribute["tenant"] != true
+            });
+        }
+        Ok(long_texts)
     }
 
     fn position_change(&self, cursor: &Cursor) -> (Value, Position) {
@@ -100,6 +120,13 @@ impl<'a> Replica<'a> {
         in_time(self.client.write_text(&self.name, body))
             .await
             .map(drop)
+    }
+
+    /// Has the server check the upserts of a write, and returns its refusal. There always is one: no id can be compared with a boolean,
+    /// and the server checks a condition after the rows, and before it calls a model.
+    pub(super) async fn rehearse(&self, fields: &str) -> Option<Error> {
+        let fields = format!(r#","upsert_condition":["id","Eq",true]{fields}"#);
+        self.repair(&fields).await.err()
     }
 
     /// Commits a state in which it has no offset.
@@ -241,14 +268,21 @@ impl<'a> Replicas<'a> {
         })
     }
 
+    /// The copy that the alias stands for, if it is one of [`all`](Self::all).
+    pub(super) fn served_replica(&self) -> Option<&Replica<'a>> {
+        self.all
+            .iter()
+            .find(|replica| self.served.as_ref() == Some(&replica.name))
+    }
+
     /// Creates the namespace of a further copy.
     pub(super) async fn create(
         &mut self,
         creation: &Value,
         cursor: &Cursor,
     ) -> Result<Replica<'a>> {
-        self.last_number += 1;
-        let name = NamespaceName::parse(&format!("{}{INFIX}{}", self.alias, self.last_number))?;
+        let number = self.last_number + 1;
+        let name = NamespaceName::parse(&format!("{}{INFIX}{number}", self.alias))?;
         let mut replica = Replica {
             client: self.client,
             name,
@@ -260,6 +294,7 @@ impl<'a> Replicas<'a> {
         body["position"] = change;
         replica.call(NamespaceCall::Write(&body)).await?;
         replica.position = next;
+        self.last_number = number;
         Ok(replica)
     }
 

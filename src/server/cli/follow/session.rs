@@ -1,15 +1,17 @@
 //! A connected run for a table, and its commits. After any failure the session ends, and the next starts from the stored position.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::changes::{Batch, Field, Key, Row, Size};
 use super::cursor::{Cursor, Shape, State};
+use super::guard::giving_way;
 use super::mapping::ColumnMap;
 use super::postgres::{Connection, Database, SlotStatus, Table, data_row};
 use super::replica::Replica;
-use super::{Follower, body};
+use super::{Follower, body, notes};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::types::Clock;
@@ -106,12 +108,15 @@ impl Session<'_> {
     /// Checks that no migration has changed the rows without a message, as a new column with a default does.
     pub(super) async fn check_shape(&mut self) -> Result<()> {
         let source = &mut self.source;
-        let table = source.database.describe_locked(&source.table).await?;
+        let backend = source.database.backend.clone();
+        let description = source.database.describe_locked(&source.table);
+        let table = giving_way(source.follower, &backend, "the next commit", description).await?;
         if table == source.table {
             return Ok(());
         }
-        table.check()?;
-        let mapping = ColumnMap::new(&source.follower.plan, &table)?;
+        let mapping = source
+            .follower
+            .map(&table, Arc::clone(&source.mapping.charset))?;
         let shape = Shape::of(&source.system, &table, &mapping);
         if let Some(reason) = self.cursor.shape.difference(&shape) {
             return Err(self.abandon(reason).await);
@@ -126,9 +131,11 @@ impl Session<'_> {
     pub(super) async fn commit(&mut self, mut batch: Batch) -> Result<()> {
         let follower = self.source.follower;
         let began_ms = follower.clock.monotonic_ms();
+        let backend = self.source.database.backend.clone();
         let outcome = async {
             self.complete_from_documents(&mut batch).await?;
-            self.complete_from_table(&mut batch).await?;
+            let lookup = self.complete_from_table(&mut batch);
+            giving_way(follower, &backend, "the next commit", lookup).await?;
             self.write(&mut batch).await
         };
         if let Err(error) = Box::pin(outcome).await {
@@ -156,6 +163,14 @@ impl Session<'_> {
         for row in &batch.set_aside {
             follower.say(format_args!("set aside the row {row}"));
         }
+        let mapping = &self.source.mapping;
+        if batch
+            .rows
+            .iter()
+            .any(|(key, version)| version.is_some() && mapping.hides_key(key))
+        {
+            follower.say_once(notes::HIDDEN_ID.to_owned());
+        }
         Ok(())
     }
 
@@ -170,6 +185,7 @@ impl Session<'_> {
         } = &mut self.source;
         let n_set_aside = self.cursor.rows_set_aside;
         let mut n_retries = 0;
+        let mut told_texts = body::LongTexts::new();
         self.cursor.retained_wal_bytes = status.retained_bytes();
         loop {
             self.cursor.rows_set_aside = n_set_aside + batch.set_aside.len() as u64;
@@ -178,7 +194,16 @@ impl Session<'_> {
                 .last()
                 .cloned()
                 .or(self.cursor.last_set_aside.take());
-            let fields = body::encode(mapping, batch);
+            let long_texts = self.replica.long_filterable_texts(mapping, batch);
+            let long_texts = patiently(follower, database, long_texts).await?;
+            // The note comes first, since the response to the write may be lost.
+            for (place, key) in &long_texts {
+                if told_texts.insert(*place, key.clone()).is_none() {
+                    let note = notes::long_text(&follower.plan, &mapping.attributes[*place], key);
+                    follower.say(format_args!("{note}"));
+                }
+            }
+            let fields = body::encode(mapping, batch, &long_texts);
             let began_ms = follower.clock.monotonic_ms();
             let Err(error) = patiently(
                 follower,

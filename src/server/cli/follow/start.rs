@@ -1,11 +1,13 @@
 //! The start of a session: it goes on from the stored position if that still fits the database, and otherwise copies anew.
 
-use super::Follower;
+use std::sync::Arc;
+
 use super::cursor::{Cursor, State};
-use super::mapping::ColumnMap;
+use super::guard::giving_way;
 use super::postgres::{Database, Snapshot, identify_system};
 use super::replica::{Replica, Replicas};
 use super::session::{Session, Source, observe, patiently};
+use super::{Follower, refusal};
 use crate::error::{Error, Result};
 use crate::runtime::clock::sleep_ms;
 
@@ -18,9 +20,9 @@ impl<'a> Source<'a> {
         mut database: Database<'a>,
     ) -> Result<Self> {
         let status = observe(follower, &mut database).await?;
+        let charset = follower.charset(&mut database).await?;
         let table = database.describe().await?;
-        table.check()?;
-        let mapping = ColumnMap::new(&follower.plan, &table)?;
+        let mapping = follower.map(&table, charset)?;
         let system = identify_system(database.address).await?;
         Ok(Self {
             follower,
@@ -62,8 +64,11 @@ impl<'a> Source<'a> {
 
     /// Takes a snapshot in which the table is as it was described. After a rewrite, an older snapshot would find it empty.
     pub(super) async fn snapshot(&mut self, slot: &str, is_temporary: bool) -> Result<Snapshot> {
-        let snapshot = Snapshot::take(self.database.address, slot, is_temporary, &self.table);
-        let snapshot = patiently(self.follower, &mut self.database, snapshot).await?;
+        let mut snapshot = Snapshot::connect(self.database.address).await?;
+        let backend = snapshot.backend.clone();
+        let taking = snapshot.take(slot, is_temporary, &self.table);
+        let taking = giving_way(self.follower, &backend, "the snapshot of the table", taking);
+        patiently(self.follower, &mut self.database, taking).await?;
         if self.database.describe().await? != self.table {
             return Err(Error::unavailable(
                 "the table was altered while its snapshot was taken",
@@ -94,19 +99,16 @@ impl<'a> Source<'a> {
                 old.mark(State::Outdated, &cursor).await?;
             }
         }
-        if replicas
-            .all
-            .iter()
-            .all(|old| replicas.served.as_ref() != Some(&old.name))
-        {
+        if replicas.served_replica().is_none() {
             replicas.serve(&replica.name).await?;
         }
         follower.note_start();
         self.database.drop_slot().await?;
         if self.table.publication.is_none() {
-            self.database.publish(&self.table).await?;
-            self.table = self.database.describe_fit().await?;
-            self.mapping = ColumnMap::new(&follower.plan, &self.table)?;
+            let backend = self.database.backend.clone();
+            let publishing = self.database.publish(&self.table);
+            self.table = giving_way(follower, &backend, "the publication", publishing).await?;
+            self.mapping = follower.map(&self.table, Arc::clone(&self.mapping.charset))?;
             if self.mapping.fingerprint() != cursor.shape.mapping {
                 return Err(Error::unavailable(
                     "the table was altered while it was published",
@@ -150,7 +152,14 @@ async fn take_over<'a>(follower: &'a Follower<'a>) -> Result<Database<'a>> {
 pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
     let mut database = take_over(follower).await?;
     observe(follower, &mut database).await?;
-    database.describe_fit().await?;
+    let charset = follower.charset(&mut database).await?;
+    let table = database
+        .find()
+        .await?
+        .ok_or_else(|| database.missing_table());
+    if let Err(reason) = table.and_then(|table| follower.map(&table, charset)) {
+        return refusal::suspend(follower, &mut database, reason).await;
+    }
     let mut source = Source::read(follower, database).await?;
     let mut replicas = Replicas::find(follower.client, &follower.plan.name).await?;
     let cursor = replicas.all.last().and_then(Replica::cursor);
@@ -191,8 +200,11 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
                 follower.say(format_args!("copying the table again, since {reason}"));
             }
             let (mut session, snapshot) = Box::pin(source.begin_copy(&mut replicas)).await?;
-            session.commit(Default::default()).await?;
-            discard_unserved(follower, &mut replicas).await?;
+            let preparation = async {
+                session.commit(Default::default()).await?;
+                discard_unserved(follower, &mut replicas).await
+            };
+            giving_way(follower, &snapshot.backend, "the copy", preparation).await?;
             Box::pin(session.copy(snapshot)).await?;
             session
         }

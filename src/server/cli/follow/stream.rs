@@ -63,7 +63,7 @@ impl Session<'_> {
         let began_ms = now_ms();
         let mut streamer = Streamer {
             stream,
-            decoder: Decoder::new(self.source.table.id, self.cursor.lsn),
+            decoder: Decoder::new(&self.source.table, self.cursor.lsn),
             batch: Batch::default(),
             transaction: Transaction::default(),
             committed_ms: 0,
@@ -132,7 +132,10 @@ impl Streamer<'_, '_> {
             }
             Event::Ping => self.confirm(false).await?,
             Event::OtherColumns => {
-                return Err(self.session.abandon("the columns have changed").await);
+                return Err(self
+                    .session
+                    .abandon("the columns or the replica identity have changed")
+                    .await);
             }
             Event::Nothing => {}
         }

@@ -138,6 +138,25 @@ fn vector(text: &str) -> Option<String> {
     Some(base64(&bytes))
 }
 
+/// Whether a vector in base64 holds these numbers, as closely as its elements can.
+fn is_same_vector(numbers: &[Value], vector: &str, is_half: bool) -> bool {
+    let bytes = base64_simd::STANDARD
+        .decode_to_vec(vector)
+        .unwrap_or_default();
+    let (elements, _) = bytes.as_chunks();
+    let is_close = |(number, element): (&Value, &[u8; 4])| {
+        let expected = number.as_f64().unwrap_or(f64::NAN) as f32;
+        // Half of the distance between two numbers of 16 bits, of normal ones and of subnormal ones.
+        let rounding = if is_half {
+            (expected.abs() / 2_048.0).max(2_f32.powi(-25))
+        } else {
+            0.0
+        };
+        (expected - f32::from_le_bytes(*element)).abs() <= rounding
+    };
+    elements.len() == numbers.len() && numbers.iter().zip(elements).all(is_close)
+}
+
 /// The text counts dimensions from 1, and pgvector's clients from 0.
 fn sparse(text: &str) -> Option<String> {
     let (entries, _dims) = text.strip_prefix('{')?.split_once('}')?;
@@ -289,8 +308,18 @@ impl Kind {
             })
     }
 
+    /// Like [`is_same`](Self::is_same), for an attribute of this type. A list of numbers may have been converted to a vector by hand.
+    pub(super) fn is_stored_as(self, stored_type: &str, expected: &Value, found: &Value) -> bool {
+        match (expected, found) {
+            (Value::Array(numbers), Value::String(vector)) if stored_type.starts_with('[') => {
+                is_same_vector(numbers, vector, stored_type.ends_with("f16"))
+            }
+            _ => self.is_same(expected, found),
+        }
+    }
+
     /// Whether a query has returned the value that was converted. It may spell numbers and times otherwise.
-    pub(super) fn is_same(self, expected: &Value, found: &Value) -> bool {
+    fn is_same(self, expected: &Value, found: &Value) -> bool {
         match (expected, found) {
             (Value::Array(expected), Value::Array(found)) => {
                 expected.len() == found.len()

@@ -10,11 +10,13 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::changes::{Batch, Change, Field, Key, Row, Size};
 use super::copy::ChangedKeys;
 use super::cursor::{Cursor, State};
+use super::guard::giving_way;
 use super::postgres::Snapshot;
 use super::replica::{Replica, Replicas};
 use super::session::{LOOKUP_ROWS, Source, next_row, observe};
 use super::{Follower, body};
-use crate::error::{Error, Result};
+use crate::cli::client::NamespaceCall;
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::types::position::Lsn;
 
@@ -24,6 +26,28 @@ const POLL_MS: u64 = 100;
 const ID_PAGE_ROWS: usize = 1_000;
 /// The memory for the rows that differ. A pass only counts further ones.
 const DIFFERENCE_BYTES_MAX: usize = 128 << 20;
+
+/// The outcome of a verification, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Verdict {
+    Equal,
+    /// Only rows differ that no repair can store.
+    Unstorable,
+    Repairable,
+}
+
+impl Verdict {
+    pub(super) fn into_result(self) -> Result<()> {
+        let advice = match self {
+            Self::Equal => return Ok(()),
+            Self::Unstorable => "change the rows that cannot be stored",
+            Self::Repairable => "add --repair to correct them",
+        };
+        Err(Error::unavailable(format!(
+            "the documents differ from the rows: {advice}"
+        )))
+    }
+}
 
 /// A row that differs: how, and the change that would correct it.
 struct Difference {
@@ -62,6 +86,9 @@ impl Findings {
 struct Comparison<'a> {
     source: Source<'a>,
     replica: Replica<'a>,
+    /// The attributes of the namespace, whose types may have been changed by hand.
+    schema: Value,
+    has_rows_set_aside: bool,
     findings: Findings,
 }
 
@@ -78,7 +105,9 @@ impl<'a> Comparison<'a> {
         let replica = replicas.all.pop().ok_or_else(not_followed)?;
         Ok(Self {
             source,
+            schema: replica.call(NamespaceCall::Schema).await?,
             replica,
+            has_rows_set_aside: false,
             findings: Findings::default(),
         })
     }
@@ -120,14 +149,60 @@ impl<'a> Comparison<'a> {
                 cursor.lsn
             ));
         }
+        self.has_rows_set_aside = cursor.rows_set_aside > 0;
         Ok(())
     }
 
-    async fn compare_rows(&mut self, rows: Vec<Row>) -> Result<()> {
+    /// The fields of the write that would store a batch.
+    async fn encode(&self, batch: &Batch) -> Result<String> {
+        let mapping = &self.source.mapping;
+        let long_texts = self.replica.long_filterable_texts(mapping, batch).await?;
+        Ok(body::encode(mapping, batch, &long_texts))
+    }
+
+    /// Asks the server which of some rows it would refuse. Returns the reasons by id.
+    async fn refusals(&self, rows: &[&Row]) -> Result<BTreeMap<String, String>> {
+        let mut refusals = BTreeMap::new();
+        let mut pending = Vec::from_iter(rows.chunks(LOOKUP_ROWS));
+        while let Some(rows) = pending.pop() {
+            let mut batch = Batch::default();
+            for &row in rows {
+                batch.add(Change::Insert(row.clone()));
+            }
+            let Some(error) = self.replica.rehearse(&self.encode(&batch).await?).await else {
+                continue;
+            };
+            if error.kind() == ErrorKind::Unavailable {
+                return Err(error);
+            }
+            let refused_key = body::refused_row(&batch, &error);
+            let is_too_large =
+                error.code() == Code::TooLarge || error.kind() == ErrorKind::QuotaExceeded;
+            if rows.len() > 1 && (refused_key.is_some() || is_too_large) {
+                pending.extend(rows.chunks(rows.len().div_ceil(2)));
+            } else if let Some(key) = refused_key {
+                refusals.insert(key.id, error.message().to_owned());
+            }
+        }
+        Ok(refusals)
+    }
+
+    async fn compare_rows(&mut self, mut rows: Vec<Row>) -> Result<()> {
         let attributes = &self.source.mapping.attributes;
         let names = Vec::from_iter(attributes.iter().map(|attribute| attribute.name.as_str()));
         let ids = Vec::from_iter(rows.iter().map(|row| row.key.id.as_str()));
         let documents = self.replica.fetch(&ids, &names).await?;
+        if self.has_rows_set_aside {
+            let is_missing =
+                |row: &&Row| row.fields.is_ok() && !documents.contains_key(&row.key.id);
+            let missing = Vec::from_iter(rows.iter().filter(is_missing));
+            let mut refusals = self.refusals(&missing).await?;
+            for row in &mut rows {
+                if let Some(reason) = refusals.remove(&row.key.id) {
+                    row.fields = Err(reason);
+                }
+            }
+        }
         for row in rows {
             let problem = match (&row.fields, documents.get(&row.key.id)) {
                 (Err(problem), _) => format!("cannot be stored: {problem}"),
@@ -139,9 +214,12 @@ impl<'a> Comparison<'a> {
                         } else {
                             Value::Null
                         };
-                        !attribute
-                            .kind
-                            .is_same(&expected, &document[&attribute.name])
+                        let stored_type = self.schema[&attribute.name]["type"].as_str();
+                        !attribute.kind.is_stored_as(
+                            stored_type.unwrap_or_default(),
+                            &expected,
+                            &document[&attribute.name],
+                        )
                     });
                     match Vec::from_iter(differing.map(|(attribute, _)| attribute.name.as_str()))
                         .join("`, `")
@@ -218,15 +296,19 @@ impl<'a> Comparison<'a> {
         let slot = follower.temporary_slot();
         let mut snapshot = self.source.snapshot(&slot, true).await?;
         let start = snapshot.position;
-        self.await_position(start).await?;
-        let hashes = self.compare_table(&mut snapshot).await?;
+        let backend = snapshot.backend.clone();
+        let comparing = async {
+            self.await_position(start).await?;
+            self.compare_table(&mut snapshot).await
+        };
+        let hashes = giving_way(follower, &backend, "the comparison", comparing).await?;
         snapshot.end().await?;
         self.find_extra_documents(&hashes).await?;
         let n_suspects = self.findings.differences.len();
         if n_suspects > 0 {
             let end = self.cursor().await?.horizon();
             let stream = snapshot.into_stream(&slot, &follower.plan.slot).await?;
-            let mut changed = ChangedKeys::new(stream, self.source.table.id, start, end);
+            let mut changed = ChangedKeys::new(stream, &self.source.table, start, end);
             while !changed.is_done() {
                 let keys = changed.next(&mut self.source).await?;
                 for key in keys.ok_or_else(|| {
@@ -258,11 +340,7 @@ impl<'a> Comparison<'a> {
             }) {
                 batch.add(change);
             }
-            while let Err(error) = self
-                .replica
-                .repair(&body::encode(&self.source.mapping, &batch))
-                .await
-            {
+            while let Err(error) = self.replica.repair(&self.encode(&batch).await?).await {
                 let key = body::refused_row(&batch, &error).ok_or_else(|| error.duplicate())?;
                 self.source.follower.say(format_args!(
                     "cannot store the row {key}: {}",
@@ -276,8 +354,8 @@ impl<'a> Comparison<'a> {
 }
 
 /// Prints the rows that differ. A repair can cross a change that the follower applies, so another comparison follows it, while they
-/// become fewer. Returns whether none differs.
-pub(super) async fn verify(follower: &Follower<'_>) -> Result<bool> {
+/// become fewer.
+pub(super) async fn verify(follower: &Follower<'_>) -> Result<Verdict> {
     let name = &follower.plan.name;
     let mut n_before = u64::MAX;
     loop {
@@ -299,21 +377,17 @@ pub(super) async fn verify(follower: &Follower<'_>) -> Result<bool> {
                 .into_values()
                 .filter_map(|difference| difference.repair),
         );
-        if !follower.args.repair || repairs.is_empty() || n_different >= n_before {
-            return Ok(n_different == 0);
+        if n_different == 0 {
+            return Ok(Verdict::Equal);
+        }
+        if repairs.is_empty() || n_different >= n_before {
+            return Ok(Verdict::Unstorable);
+        }
+        if !follower.args.repair {
+            return Ok(Verdict::Repairable);
         }
         println!("{name}: repairing {} of them", repairs.len());
         comparison.repair(repairs).await?;
         n_before = n_different;
     }
-}
-
-/// The error with which a verification ends that has found differences.
-pub(super) fn differences_error(is_repair: bool) -> Error {
-    let advice = if is_repair {
-        "change the rows that cannot be stored"
-    } else {
-        "add --repair to correct them"
-    };
-    Error::unavailable(format!("the documents differ from the rows: {advice}"))
 }

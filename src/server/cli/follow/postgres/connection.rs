@@ -16,8 +16,8 @@ const READ_BYTES: usize = 64 << 10;
 /// The tag and the length of a message.
 const HEAD_BYTES: usize = 5;
 
-/// The states of errors that no retry mends: a wrong login, database, privilege or name.
-const LASTING_STATES: [&str; 5] = ["28", "3D", "42501", "42601", "42602"];
+/// The states of errors that no retry mends: a wrong login, database, privilege or name, or an encoding without a conversion.
+const LASTING_STATES: [&str; 6] = ["0A000", "28", "3D", "42501", "42601", "42602"];
 
 pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Transport for T {}
@@ -162,7 +162,7 @@ impl Connection {
         while let Some(row) = self.next_row().await? {
             values = data_row(&row)?
                 .iter()
-                .map(|cell| Cell::text(*cell).unwrap_or_default().to_owned())
+                .map(|cell| Cell::text(*cell).unwrap_or_default().into_owned())
                 .collect();
         }
         Ok(values)

@@ -4,9 +4,11 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::address::Address;
+use super::charset::{CHARACTERS_SQL, Charset, UNCHECKED_NAMES_SQL};
 use super::connection::{Connection, quote_name, quote_text};
+use super::lookout::{Backend, publish_generated_sql};
 use super::settings::qualify_table;
-use super::table::{DESCRIPTION_SQL, Table};
+use super::table::{Column, DESCRIPTION_SQL, Table};
 use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
 use crate::types::position::Lsn;
@@ -75,6 +77,19 @@ impl SlotStatus {
     }
 }
 
+/// Runs statements whose last row has JSON. No row, or an empty value, is null.
+pub(super) async fn ask<T: DeserializeOwned>(connection: &mut Connection, sql: &str) -> Result<T> {
+    let row = within_ms(ANSWER_MS_MAX, connection.run(sql)).await;
+    let row = row.ok_or_else(|| Error::unavailable("no response from PostgreSQL"))??;
+    let text = row
+        .first()
+        .filter(|text| !text.is_empty())
+        .map_or("null", String::as_str);
+    serde_json::from_str(text).map_err(|error| {
+        Error::internal("cannot read the catalog of PostgreSQL").with_source(error)
+    })
+}
+
 pub(in crate::cli::follow) struct Database<'a> {
     pub(in crate::cli::follow) address: &'a Address,
     pub(in crate::cli::follow) connection: Connection,
@@ -82,6 +97,7 @@ pub(in crate::cli::follow) struct Database<'a> {
     table_name: String,
     /// The name of the slot and of the publication.
     pub(in crate::cli::follow) slot: &'a str,
+    pub(in crate::cli::follow) backend: Backend,
 }
 
 impl<'a> Database<'a> {
@@ -98,6 +114,7 @@ impl<'a> Database<'a> {
             connection,
             table_name,
             slot,
+            backend: Backend::default(),
         };
         let version: u32 = database.ask("SHOW server_version_num").await?;
         if version < VERSION_MIN {
@@ -110,60 +127,59 @@ impl<'a> Database<'a> {
             "{SESSION_SQL}; PREPARE status(name) AS {STATUS_SQL}; PREPARE description(text, name) AS {DESCRIPTION_SQL}"
         );
         database.ask::<()>(&sql).await?;
+        database.ask::<()>(UNCHECKED_NAMES_SQL).await?;
+        database.backend = Backend::of(&mut database.connection).await?;
         Ok(database)
     }
 
-    /// Runs statements whose last row has JSON. No row, or an empty value, is null.
     async fn ask<T: DeserializeOwned>(&mut self, sql: &str) -> Result<T> {
-        let row = within_ms(ANSWER_MS_MAX, self.connection.run(sql)).await;
-        let row =
-            row.ok_or_else(|| Error::unavailable(format!("no response from {}", self.address)))??;
-        let text = row
-            .first()
-            .filter(|text| !text.is_empty())
-            .map_or("null", String::as_str);
-        serde_json::from_str(text).map_err(|error| {
-            Error::internal("cannot read the catalog of PostgreSQL").with_source(error)
-        })
+        ask(&mut self.connection, sql).await
+    }
+
+    pub(in crate::cli::follow) async fn encoding(&mut self) -> Result<String> {
+        self.ask("SELECT to_json(getdatabaseencoding())").await
+    }
+
+    /// Reads the characters of the database's encoding, which takes up to half a second.
+    pub(in crate::cli::follow) async fn charset(&mut self, encoding: &str) -> Result<Charset> {
+        match Charset::plain(encoding) {
+            Some(charset) => Ok(charset),
+            None => Charset::parse(encoding, &self.ask::<String>(CHARACTERS_SQL).await?),
+        }
     }
 
     /// Describes the table as it is now. Errors: `InvalidRequest` if there is none.
     pub(in crate::cli::follow) async fn describe(&mut self) -> Result<Table> {
+        self.find().await?.ok_or_else(|| self.missing_table())
+    }
+
+    /// Describes the table, if there is one.
+    pub(in crate::cli::follow) async fn find(&mut self) -> Result<Option<Table>> {
         self.describe_after("").await
     }
 
     /// Like [`describe`](Self::describe), after any migration whose commit the stream may have passed: that is in the log before
     /// it is visible, and holds its lock until then.
     pub(in crate::cli::follow) async fn describe_locked(&mut self, table: &Table) -> Result<Table> {
-        self.describe_after(&format!("SELECT FROM {} LIMIT 0;", table.source()))
-            .await
+        let statement = format!("SELECT FROM {} LIMIT 0;", table.source());
+        let table = self.describe_after(&statement).await?;
+        table.ok_or_else(|| self.missing_table())
     }
 
-    async fn describe_after(&mut self, statement: &str) -> Result<Table> {
+    async fn describe_after(&mut self, statement: &str) -> Result<Option<Table>> {
         let sql = format!(
             "{statement} EXECUTE description({}, {})",
             quote_text(&self.table_name),
             quote_text(self.slot)
         );
-        let table: Option<Table> = self.ask(&sql).await?;
-        table.ok_or_else(|| {
-            Error::invalid(format!(
-                "table `{}` was not found in the database `{}`: give it as SCHEMA.TABLE, with capital letters in double quotes",
-                self.table_name, self.address.database
-            ))
-        })
+        self.ask(&sql).await
     }
 
-    /// Describes the table, if it can be followed. Otherwise it must not stay published. Errors: `InvalidRequest`.
-    pub(in crate::cli::follow) async fn describe_fit(&mut self) -> Result<Table> {
-        let table = self.describe().await?;
-        if let Err(error) = table.check() {
-            if table.publication.is_some() && table.may_publish {
-                self.drop_publication().await?;
-            }
-            return Err(error);
-        }
-        Ok(table)
+    pub(in crate::cli::follow) fn missing_table(&self) -> Error {
+        Error::invalid(format!(
+            "table `{}` was not found in the database `{}`: give it as SCHEMA.TABLE, with capital letters in double quotes",
+            self.table_name, self.address.database
+        ))
     }
 
     /// Checks that the table can be followed with these columns, beside the tables of `all_slots`. Returns whether a slot may fill
@@ -171,7 +187,7 @@ impl<'a> Database<'a> {
     pub(in crate::cli::follow) async fn check_setup(
         &mut self,
         table: &Table,
-        can_read: bool,
+        columns: &[Column],
         all_slots: &[&str],
     ) -> Result<bool> {
         let setup: Setup = self.ask(SETUP_SQL).await?;
@@ -206,7 +222,7 @@ impl<'a> Database<'a> {
                 ),
             ),
             (
-                !can_read,
+                columns.iter().any(|column| !column.is_readable),
                 format!("GRANT SELECT ON {} TO {user};", table.name),
             ),
             (
@@ -215,7 +231,12 @@ impl<'a> Database<'a> {
             ),
             (
                 table.publication.is_none() && !table.may_publish,
-                self.publication_sql(table),
+                self.administrator_sql(table),
+            ),
+            (
+                table.publication_lacks_generated
+                    && columns.iter().any(|column| column.is_generated),
+                format!("{};", publish_generated_sql(self.slot)),
             ),
         ];
         let steps = String::from_iter(
@@ -238,16 +259,52 @@ impl<'a> Database<'a> {
         Ok(setup.slots.len() < setup.slots_max)
     }
 
+    /// A publication without a column list or a row filter, and with generated columns, forbids its table the least.
     fn publication_sql(&self, table: &Table) -> String {
+        let generated = if table.can_publish_generated {
+            ", publish_generated_columns = stored"
+        } else {
+            ""
+        };
         format!(
-            "DROP PUBLICATION IF EXISTS {0}; CREATE PUBLICATION {0} FOR TABLE {1} WITH (publish_via_partition_root = true);",
+            "CREATE PUBLICATION {} FOR TABLE {} WITH (publish_via_partition_root = true{generated})",
             self.slot,
             table.source()
         )
     }
 
-    pub(in crate::cli::follow) async fn publish(&mut self, table: &Table) -> Result<()> {
-        self.ask(&self.publication_sql(table)).await
+    /// The statements by which another role publishes the table. As the owner, the follower can withdraw the publication.
+    fn administrator_sql(&self, table: &Table) -> String {
+        format!(
+            "DROP PUBLICATION IF EXISTS {0}; {1}; ALTER PUBLICATION {0} OWNER TO {2};",
+            self.slot,
+            self.publication_sql(table),
+            quote_name(&self.address.user)
+        )
+    }
+
+    /// Publishes the table, and describes it again. The publication may have waited for a migration, so it commits only if the table
+    /// is still fit under its lock. After an error, the connection must be closed.
+    pub(in crate::cli::follow) async fn publish(&mut self, table: &Table) -> Result<Table> {
+        if !table.may_publish {
+            return Err(Error::invalid(format!(
+                "cannot publish {}. As an administrator of the database, run: {}",
+                table.name,
+                self.administrator_sql(table)
+            )));
+        }
+        self.drop_publication().await?;
+        self.ask::<()>(&format!("BEGIN; {}", self.publication_sql(table)))
+            .await?;
+        let table = self.describe().await?;
+        table.check()?;
+        self.ask::<()>("COMMIT").await?;
+        Ok(table)
+    }
+
+    /// Whether the follower's role owns the publication; `None` if there is none.
+    pub(in crate::cli::follow) async fn owns_publication(&mut self) -> Result<Option<bool>> {
+        self.ask(&format!("SELECT to_json(pg_has_role(pubowner, 'USAGE')) FROM pg_publication WHERE pubname = '{}'", self.slot)).await
     }
 
     pub(in crate::cli::follow) async fn drop_publication(&mut self) -> Result<()> {
@@ -257,6 +314,11 @@ impl<'a> Database<'a> {
 
     pub(in crate::cli::follow) async fn drop_slot(&mut self) -> Result<()> {
         self.ask(&format!("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{}'", self.slot)).await
+    }
+
+    /// Drops the slot unless somebody reads it. Returns whether it has.
+    pub(in crate::cli::follow) async fn drop_idle_slot(&mut self) -> Result<bool> {
+        self.ask(&format!("SELECT to_json(count(pg_drop_replication_slot(slot_name)) > 0) FROM pg_replication_slots WHERE slot_name = '{}' AND NOT active", self.slot)).await
     }
 
     fn lock_key(&self) -> u32 {
@@ -289,15 +351,6 @@ impl<'a> Database<'a> {
 
     pub(in crate::cli::follow) async fn status(&mut self) -> Result<SlotStatus> {
         self.ask(&format!("EXECUTE status('{}')", self.slot)).await
-    }
-
-    /// Whether a migration waits for the table, and with it every query that came later.
-    pub(in crate::cli::follow) async fn is_awaited(&mut self, table: &Table) -> Result<bool> {
-        let sql = format!(
-            "SELECT to_json(EXISTS (SELECT FROM pg_locks WHERE relation = {} AND mode = 'AccessExclusiveLock' AND NOT granted))",
-            table.id
-        );
-        self.ask(&sql).await
     }
 
     /// Commits an empty transaction. The stream reports no position inside a record that is not flushed, nor the start of a page.

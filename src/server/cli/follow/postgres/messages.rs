@@ -1,5 +1,7 @@
 //! The rows of a query, and the messages of logical replication in version 1 of `pgoutput`. Pure.
 
+use std::borrow::Cow;
+
 use crate::error::{Error, Result};
 use crate::types::Timestamp;
 use crate::types::position::Lsn;
@@ -13,23 +15,34 @@ pub(in crate::cli::follow) enum Cell<'a> {
     Null,
     /// A large value that an update has left as it was, and which is not sent.
     Unchanged,
-    Text(&'a str),
+    /// The text form, in the encoding of the connection.
+    Text(&'a [u8]),
 }
 
 impl<'a> Cell<'a> {
-    pub(in crate::cli::follow) fn text(self) -> Option<&'a str> {
+    /// The text, with replacement characters for bytes that are not UTF-8.
+    pub(super) fn text(self) -> Option<Cow<'a, str>> {
         match self {
-            Self::Text(text) => Some(text),
+            Self::Text(bytes) => Some(String::from_utf8_lossy(bytes)),
             Self::Null | Self::Unchanged => None,
         }
     }
 }
 
-/// The columns of the rows that follow: each name, with the number and the modifier of its type.
+#[derive(Debug)]
+pub(in crate::cli::follow) struct SentColumn<'a> {
+    pub(in crate::cli::follow) name: &'a [u8],
+    pub(in crate::cli::follow) type_id: u32,
+    pub(in crate::cli::follow) modifier: i32,
+    /// Whether it is part of the replica identity.
+    pub(in crate::cli::follow) is_identity: bool,
+}
+
+/// The columns of the rows that follow.
 #[derive(Debug)]
 pub(in crate::cli::follow) struct Relation<'a> {
     pub(in crate::cli::follow) table: u32,
-    pub(in crate::cli::follow) columns: Vec<(&'a str, u32, i32)>,
+    pub(in crate::cli::follow) columns: Vec<SentColumn<'a>>,
 }
 
 #[derive(Debug)]
@@ -88,13 +101,13 @@ impl<'a> Reader<'a> {
         ))
     }
 
-    fn text(&mut self, n_bytes: usize) -> Option<&'a str> {
+    fn text(&mut self, n_bytes: usize) -> Option<&'a [u8]> {
         let (bytes, rest) = self.0.split_at_checked(n_bytes)?;
         self.0 = rest;
-        str::from_utf8(bytes).ok()
+        Some(bytes)
     }
 
-    fn name(&mut self) -> Option<&'a str> {
+    fn name(&mut self) -> Option<&'a [u8]> {
         let name = self.text(self.0.iter().position(|byte| *byte == 0)?)?;
         self.byte().map(|_| name)
     }
@@ -123,8 +136,12 @@ impl<'a> Reader<'a> {
         let (_schema, _name, _identity) = (self.name()?, self.name()?, self.byte()?);
         let n_columns = self.count()?;
         let column = |_| {
-            let _flags = self.byte()?;
-            Some((self.name()?, self.number()?, self.number()?.cast_signed()))
+            Some(SentColumn {
+                is_identity: self.byte()? & 1 == 1,
+                name: self.name()?,
+                type_id: self.number()?,
+                modifier: self.number()?.cast_signed(),
+            })
         };
         Some(Relation {
             table,

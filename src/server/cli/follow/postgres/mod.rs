@@ -5,9 +5,11 @@
 mod address;
 mod authentication;
 mod certificate;
+mod charset;
 mod connection;
 mod database;
 mod login;
+mod lookout;
 mod messages;
 mod parameters;
 mod password;
@@ -18,8 +20,10 @@ mod tls;
 mod verifier;
 
 pub(super) use self::address::Address;
-pub(super) use self::connection::{Connection, quote_name, quote_text};
+pub(super) use self::charset::{Charset, UNDECODABLE, quote_value, unconverted};
+pub(super) use self::connection::{Connection, quote_name};
 pub(super) use self::database::{Database, SlotStatus};
+pub(super) use self::lookout::{Backend, Lookout, Publication, publish_generated_sql};
 pub(super) use self::messages::{Cell, Message, Relation, data_row};
 pub(super) use self::replication::{Snapshot, Stream, identify_system};
 pub(super) use self::table::{Column, Table};

@@ -5,6 +5,7 @@ use postgres_protocol::message::frontend::CopyData;
 
 use super::address::Address;
 use super::connection::Connection;
+use super::lookout::Backend;
 use super::messages::status_update;
 use super::table::Table;
 use crate::error::{Error, Result};
@@ -23,19 +24,31 @@ pub(in crate::cli::follow) async fn identify_system(address: &Address) -> Result
 /// A transaction that sees exactly the commits before a position.
 pub(in crate::cli::follow) struct Snapshot {
     pub(in crate::cli::follow) connection: Connection,
+    pub(in crate::cli::follow) backend: Backend,
     pub(in crate::cli::follow) position: Lsn,
 }
 
 impl Snapshot {
+    /// Opens the connection for [`take`](Self::take).
+    pub(in crate::cli::follow) async fn connect(address: &Address) -> Result<Self> {
+        let mut connection = Connection::open(address, true).await?;
+        let backend = Backend::of(&mut connection).await?;
+        Ok(Self {
+            connection,
+            backend,
+            position: Lsn::default(),
+        })
+    }
+
     /// Creates a slot, which waits for the open transactions, and locks the table against migrations. A temporary slot ends with
     /// the connection.
     pub(in crate::cli::follow) async fn take(
-        address: &Address,
+        &mut self,
         slot: &str,
         is_temporary: bool,
         table: &Table,
-    ) -> Result<Self> {
-        let mut connection = Connection::open(address, true).await?;
+    ) -> Result<()> {
+        let connection = &mut self.connection;
         connection.run("SET row_security = off").await?;
         connection
             .run("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
@@ -47,16 +60,13 @@ impl Snapshot {
             ))
             .await?;
         let position = row.get(1).and_then(|text| Lsn::parse(text));
-        let position = position.ok_or_else(|| {
+        self.position = position.ok_or_else(|| {
             Error::unavailable("PostgreSQL has not named the position of a new slot")
         })?;
         connection
             .run(&format!("SELECT FROM {} LIMIT 0", table.source()))
-            .await?;
-        Ok(Self {
-            connection,
-            position,
-        })
+            .await
+            .map(drop)
     }
 
     /// Ends the transaction and its lock, and keeps a temporary slot.
@@ -96,6 +106,8 @@ impl Stream {
         let command = format!(
             "START_REPLICATION SLOT {slot} LOGICAL {position} (proto_version '1', publication_names '{publication}')"
         );
+        // See `charset.rs`.
+        connection.run("SET client_encoding = 'SQL_ASCII'").await?;
         connection.start(&command).await?;
         while connection.receive().await?.0 != b'W' {}
         Ok(Self(connection))

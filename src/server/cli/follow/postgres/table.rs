@@ -19,9 +19,14 @@ pub(in crate::cli::follow) struct Column {
     pub(in crate::cli::follow) is_array: bool,
     /// A hash of the labels of an enum, which can be renamed without a change to any row.
     pub(in crate::cli::follow) labels: Option<String>,
+    /// A hash of the composite types and enums within its type, which decide how a value is printed.
+    pub(in crate::cli::follow) definition: Option<String>,
+    /// For a column of the key, the schema of its comparison operators, unless that is `pg_catalog`.
+    pub(in crate::cli::follow) operator_schema: Option<String>,
     /// The transaction that last altered it.
     pub(in crate::cli::follow) version: String,
     pub(in crate::cli::follow) is_generated: bool,
+    is_virtual: bool,
     pub(in crate::cli::follow) is_readable: bool,
 }
 
@@ -31,28 +36,57 @@ pub(in crate::cli::follow) struct Table {
     /// With its schema, and quoted for SQL.
     pub(in crate::cli::follow) name: String,
     kind: char,
-    is_logged: bool,
     /// The number of its file, which a rewrite changes.
     pub(in crate::cli::follow) file: u32,
     /// A hash of its partitions and their files. Attaching, detaching or truncating one sends no rows.
     pub(in crate::cli::follow) partitions: Option<String>,
+    /// A hash of the transactions that attached the partitions, which tells of one that was detached for a while.
+    pub(in crate::cli::follow) attachments: String,
+    /// The tables that inherit from it, other than partitions.
+    pub(in crate::cli::follow) children: Vec<String>,
     /// The columns of the primary key, or else of the index that is the replica identity.
     pub(in crate::cli::follow) key: Vec<i16>,
+    is_key_primary: bool,
     is_key_deferrable: bool,
-    /// Whether the log names each changed row by that key, in all partitions.
-    is_key_logged: bool,
+    /// The table or a partition, if its changes are not in the log.
+    unlogged_part: Option<String>,
+    /// The table or a partition, if the log does not name its changed rows by the key.
+    part_without_key: Option<String>,
+    /// The table or a partition, if its replica identity has a virtual generated column.
+    part_with_virtual_identity: Option<String>,
+    pub(super) can_publish_generated: bool,
     pub(super) may_publish: bool,
     pub(super) has_row_security: bool,
     /// The identity of the publication, if that has all changes of the table.
     pub(in crate::cli::follow) publication: Option<String>,
+    pub(super) publication_lacks_generated: bool,
     pub(in crate::cli::follow) columns: Vec<Column>,
 }
 
 impl Table {
+    pub(in crate::cli::follow) fn is_partitioned(&self) -> bool {
+        self.kind == 'p'
+    }
+
+    /// Whether PostgreSQL can send the changes of a column.
+    pub(in crate::cli::follow) fn can_send(&self, column: &Column) -> bool {
+        !column.is_generated || (self.can_publish_generated && !column.is_virtual)
+    }
+
     /// The table in a `FROM`, without those that inherit from it.
     pub(in crate::cli::follow) fn source(&self) -> String {
-        let only = if self.kind == 'p' { "" } else { "ONLY " };
+        let only = if self.is_partitioned() { "" } else { "ONLY " };
         format!("{only}{}", self.name)
+    }
+
+    /// The statement that makes the key the replica identity of the table or of a partition.
+    fn identity_sql(&self, part: &str) -> String {
+        let identity = if self.is_key_primary {
+            "DEFAULT"
+        } else {
+            "USING INDEX ..."
+        };
+        format!("ALTER TABLE {part} REPLICA IDENTITY {identity}")
     }
 
     /// Publishing a table without a fit key makes the application's own updates fail. Errors: `InvalidRequest`.
@@ -61,17 +95,23 @@ impl Table {
         let problem = if !matches!(self.kind, 'r' | 'p') {
             "expected a table, found a view or another object: follow the table beneath it"
                 .to_owned()
-        } else if !self.is_logged {
-            format!("it is not in PostgreSQL's log: run ALTER TABLE {name} SET LOGGED")
+        } else if let Some(part) = &self.unlogged_part {
+            format!("{part} is not in PostgreSQL's log: run ALTER TABLE {part} SET LOGGED")
         } else if self.key.is_empty() {
             format!(
                 "expected a primary key, found none: run ALTER TABLE {name} ADD PRIMARY KEY (...)"
             )
         } else if self.is_key_deferrable {
             "its primary key is DEFERRABLE, which logical replication cannot use: create the key anew without that".to_owned()
-        } else if !self.is_key_logged {
+        } else if let Some(part) = &self.part_without_key {
             format!(
-                "its replica identity, or that of a partition, is not its primary key: run ALTER TABLE {name} REPLICA IDENTITY DEFAULT"
+                "the replica identity of {part} lacks the table's key: run {}",
+                self.identity_sql(part)
+            )
+        } else if let Some(part) = &self.part_with_virtual_identity {
+            format!(
+                "{part} has REPLICA IDENTITY FULL and a virtual generated column, so a publication would make PostgreSQL refuse its UPDATE and DELETE: run {}",
+                self.identity_sql(part)
             )
         } else {
             return Ok(());

@@ -1,0 +1,120 @@
+//! Keeps the follower's publications and locks from stopping the application's statements.
+//!
+//! PostgreSQL lets a migration take the replica identity from a published table, and then refuses each `UPDATE` and `DELETE` on that
+//! table. So the publications are watched beside all other work, whatever the state of the server and of the copies.
+
+use super::Follower;
+use super::postgres::{Backend, Lookout, Publication, publish_generated_sql};
+use crate::error::{Error, Result};
+use crate::runtime::clock::sleep_ms;
+
+/// The time between two looks at the publications, and the time after a look that failed, milliseconds.
+const PUBLICATION_POLL_MS: u64 = 100;
+const RETRY_MS: u64 = 1_000;
+/// The time between two looks at the locks, milliseconds. It is well below PostgreSQL's default `deadlock_timeout`.
+const LOCK_POLL_MS: u64 = 250;
+
+async fn make_harmless(follower: &Follower<'_>, publication: &Publication) -> Result<()> {
+    let name = &publication.name;
+    if publication.is_harmful && publication.is_owned {
+        follower.lookout.withdraw(publication).await?;
+        follower.say(format_args!(
+            "withdrew the publication `{name}`, since PostgreSQL would refuse UPDATE and DELETE on its table"
+        ));
+    } else if publication.is_harmful {
+        follower.say_once(format!(
+            "warning: PostgreSQL refuses UPDATE and DELETE on the table of the publication `{name}`, which another role owns: as that role, run DROP PUBLICATION {name}"
+        ));
+    } else if publication.lacks_generated && publication.is_owned {
+        follower.lookout.publish_generated(publication).await?;
+        follower.say(format_args!(
+            "added generated columns to the publication `{name}`, so that no replica identity with one stops UPDATE and DELETE"
+        ));
+    } else if publication.lacks_generated {
+        follower.say_once(format!(
+            "warning: PostgreSQL refuses UPDATE and DELETE on a table whose replica identity has a generated column, as FULL may, while its publication lacks such columns: as the owner, run {}",
+            publish_generated_sql(name)
+        ));
+    } else if !publication.is_owned {
+        follower.say_once(format!(
+            "warning: another role owns the publication, so the follower cannot withdraw it if a migration makes it stop UPDATE and DELETE: run ALTER PUBLICATION {name} OWNER TO the follower's role"
+        ));
+    }
+    Ok(())
+}
+
+/// Mends or withdraws each publication that could make PostgreSQL refuse a statement.
+pub(super) async fn inspect_publications(
+    lookout: &Lookout<'_>,
+    followers: &[Follower<'_>],
+) -> Result<()> {
+    let names = Vec::from_iter(followers.iter().map(|follower| follower.plan.slot.as_str()));
+    for publication in lookout.publications(&names).await? {
+        for follower in followers {
+            if follower.plan.slot == publication.name {
+                make_harmless(follower, &publication).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Inspects the publications until it is dropped.
+pub(super) async fn watch_publications(
+    lookout: &Lookout<'_>,
+    followers: &[Follower<'_>],
+) -> Result<()> {
+    let mut last_failure = None;
+    loop {
+        let Err(error) = inspect_publications(lookout, followers).await else {
+            last_failure = None;
+            sleep_ms(PUBLICATION_POLL_MS).await;
+            continue;
+        };
+        let failure = error.chain();
+        if last_failure.as_ref() != Some(&failure) {
+            eprintln!("warning: cannot watch the publications: {failure}; trying again");
+        }
+        last_failure = Some(failure);
+        sleep_ms(RETRY_MS).await;
+    }
+}
+
+/// Returns once a statement waits for a lock of the backend. Until then it tells of each long wait of the backend itself.
+async fn watch_locks(follower: &Follower<'_>, backend: &Backend, task: &str) -> Result<()> {
+    let mut last_blockers = None;
+    let mut is_told = false;
+    loop {
+        sleep_ms(LOCK_POLL_MS).await;
+        let waits = follower.lookout.lock_waits(backend).await?;
+        if waits.is_blocking {
+            return Ok(());
+        }
+        if waits.blockers != last_blockers {
+            last_blockers = waits.blockers;
+            is_told = false;
+        } else if !is_told && let Some(blockers) = &last_blockers {
+            follower.say(format_args!("{task} waits for the end of {blockers}"));
+            is_told = true;
+        }
+    }
+}
+
+/// Awaits work whose backend locks the table. A migration would wait for those locks, and all later queries behind the migration, so the
+/// work is given up. After that error, the backend's connection is unfit.
+pub(super) async fn giving_way<T>(
+    follower: &Follower<'_>,
+    backend: &Backend,
+    task: &str,
+    work: impl Future<Output = Result<T>> + Send,
+) -> Result<T> {
+    tokio::select! {
+        biased;
+        outcome = Box::pin(work) => return outcome,
+        outcome = Box::pin(watch_locks(follower, backend, task)) => outcome?,
+    }
+    follower.lookout.terminate(backend).await?;
+    Err(Error::unavailable(format!(
+        "{task} has given way to a statement that needs the table alone"
+    )))
+}

@@ -1,0 +1,59 @@
+//! The notes on what the table shows and its namespace does not. Pure.
+
+use super::changes::Key;
+use super::mapping::{Attribute, ColumnMap};
+use super::plan::Plan;
+use super::postgres::Table;
+use crate::types::limits::FILTERABLE_VALUE_BYTES_MAX;
+
+/// The tables that a note on inheritance names.
+const CHILDREN_MAX: usize = 10;
+
+pub(super) const HIDDEN_ID: &str = "the column `id` is no attribute, and a document's id above 64 bytes ends in a hash, so a result may not lead back to its row: \
+    pass --rename id=NAME to keep the column";
+
+pub(super) fn omissions(plan: &Plan<'_>, table: &Table, mapping: &ColumnMap) -> Vec<String> {
+    let mut notes = Vec::new();
+    for column in &table.columns {
+        if column.is_generated && plan.columns.is_empty() && !mapping.columns.contains(column) {
+            let reason = if table.can_send(column) {
+                ": name it in --columns to follow it"
+            } else {
+                ", whose changes PostgreSQL does not send"
+            };
+            notes.push(format!(
+                "leaving out the generated column `{}`{reason}",
+                column.name
+            ));
+        }
+    }
+    if !table.children.is_empty() {
+        let (named, others) = table
+            .children
+            .split_at(CHILDREN_MAX.min(table.children.len()));
+        let mut names = named.join(", ");
+        if !others.is_empty() {
+            names += &format!(" and {} more", others.len());
+        }
+        notes.push(format!(
+            "leaving out the rows of the tables that inherit from {}: {names}. Follow each with a --table of its own",
+            table.name
+        ));
+    }
+    // A key of one text is usually its own id, so its note waits for the first id with a hash.
+    if mapping.hides_id_column() && table.key.len() > 1 {
+        notes.push(HIDDEN_ID.to_owned());
+    }
+    notes
+}
+
+/// The note on an attribute that a row makes unfilterable.
+pub(super) fn long_text(plan: &Plan<'_>, attribute: &Attribute, key: &Key) -> String {
+    let mut declaration = attribute.kind.declaration();
+    declaration["filterable"] = true.into();
+    format!(
+        "the row {key} has a text above {FILTERABLE_VALUE_BYTES_MAX} bytes in `{}`, so filters and orders on that attribute now get 400. \
+        To have them again, shorten such texts, and then POST {{{}:{declaration}}} to /v1/namespaces/{}/schema",
+        attribute.name, attribute.label, plan.name
+    )
+}
