@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import tempfile
+import urllib.request
 from pathlib import Path
 
 import psycopg
@@ -117,6 +118,10 @@ class Rig:
         status, text = http(self.server.url + path)
         assert status == 200, text
         return json.loads(text)
+
+    def send(self, method, path, body):
+        request = urllib.request.Request(self.server.url + path, json.dumps(body).encode(), method=method)
+        OPENER.open(request, timeout=90).close()
 
     def slots_and_publications(self):
         rows = self.sql("select pubname from pg_publication union all select slot_name from pg_replication_slots")

@@ -16,6 +16,8 @@ use elacsym_api::wire::namespace::metadata::{
     MetadataVersion, list_view, metadata_view, parse_list, schema_view,
 };
 use elacsym_api::wire::namespace::stats::StatsReply;
+#[cfg(feature = "postgres")]
+use elacsym_api::wire::namespace::{compaction, settings, synonyms};
 use elacsym_api::wire::operation::ReportView;
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::body::parse_query;
@@ -156,6 +158,12 @@ fn required_action(call: NamespaceCall<'_>) -> Action {
         | NamespaceCall::Undelete
         | NamespaceCall::DeleteSnapshot { .. }
         | NamespaceCall::DeleteBackup { .. } => Action::Manage,
+        #[cfg(feature = "postgres")]
+        NamespaceCall::Synonyms | NamespaceCall::Compaction => Action::Inspect,
+        #[cfg(feature = "postgres")]
+        NamespaceCall::SetSynonyms(_)
+        | NamespaceCall::SetCompaction(_)
+        | NamespaceCall::SetMetadata(_) => Action::Manage,
     }
 }
 
@@ -231,6 +239,36 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
                 .begin_restore(name.to_owned(), restore.url, restore.target)
                 .await?;
             wait_for(&operation).await
+        }
+        #[cfg(feature = "postgres")]
+        NamespaceCall::Synonyms => to_json(synonyms::Synonyms {
+            synonyms: tenant.synonyms().await?,
+        }),
+        #[cfg(feature = "postgres")]
+        NamespaceCall::SetSynonyms(body) => {
+            let rules = parse(caller, body, synonyms::parse_synonyms).await?;
+            to_status(tenant.set_synonyms(&rules).await)
+        }
+        #[cfg(feature = "postgres")]
+        NamespaceCall::Compaction => {
+            let stats = tenant.stats().await?;
+            to_json(compaction::CompactionConfig::new(
+                &stats.compaction,
+                stats.purges_soft_deleted,
+            ))
+        }
+        #[cfg(feature = "postgres")]
+        NamespaceCall::SetCompaction(body) => {
+            let change = parse(caller, body, compaction::parse_compaction).await?;
+            to_status(tenant.update_compaction(change).await.map(drop))
+        }
+        #[cfg(feature = "postgres")]
+        NamespaceCall::SetMetadata(body) => {
+            let (change, sharding) = parse(caller, body, settings::parse_metadata_update).await?;
+            if let Some(sharding) = sharding {
+                tenant.set_shards(sharding.0).await?;
+            }
+            to_status(tenant.update_metadata(change).await.map(drop))
         }
     }
 }

@@ -45,23 +45,53 @@ pub(in crate::cli) enum NamespaceCall<'a> {
     Schema,
     Metadata,
     Stats,
-    ModelInput { model: &'a str },
+    ModelInput {
+        model: &'a str,
+    },
     Query(&'a Value),
     Write(&'a Value),
     Branch(&'a Value),
     Delete,
     Undelete,
-    IcebergTable { schema: &'a str },
+    IcebergTable {
+        schema: &'a str,
+    },
     RewriteSegment,
     ListSnapshots,
     CreateSnapshot(&'a Value),
-    DeleteSnapshot { name: &'a str },
-    RestoreSnapshot { name: &'a str, body: &'a Value },
-    ListBackups { url: Option<&'a str> },
+    DeleteSnapshot {
+        name: &'a str,
+    },
+    RestoreSnapshot {
+        name: &'a str,
+        body: &'a Value,
+    },
+    ListBackups {
+        url: Option<&'a str>,
+    },
     CreateBackup(&'a Value),
-    VerifyBackup { name: &'a str, url: Option<&'a str> },
-    DeleteBackup { name: &'a str, url: Option<&'a str> },
-    RestoreBackup { name: &'a str, body: &'a Value },
+    VerifyBackup {
+        name: &'a str,
+        url: Option<&'a str>,
+    },
+    DeleteBackup {
+        name: &'a str,
+        url: Option<&'a str>,
+    },
+    RestoreBackup {
+        name: &'a str,
+        body: &'a Value,
+    },
+    #[cfg(feature = "postgres")]
+    Synonyms,
+    #[cfg(feature = "postgres")]
+    SetSynonyms(&'a Value),
+    #[cfg(feature = "postgres")]
+    Compaction,
+    #[cfg(feature = "postgres")]
+    SetCompaction(&'a Value),
+    #[cfg(feature = "postgres")]
+    SetMetadata(&'a Value),
 }
 
 /// A call that only an operator may make. The `cursor` of a first page is empty.
@@ -115,6 +145,8 @@ impl Call<'_> {
             | Self::Tiers
             | Self::Tenant { .. }
             | Self::TenantUsage { .. } => true,
+            #[cfg(feature = "postgres")]
+            Self::Namespace(_, NamespaceCall::Synonyms | NamespaceCall::Compaction) => true,
             Self::Namespace(_, call) => matches!(
                 call,
                 NamespaceCall::Schema

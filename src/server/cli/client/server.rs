@@ -242,6 +242,26 @@ fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> 
         NamespaceCall::RestoreBackup { name, body } => {
             (Method::POST, backup(name) + "/restore", Some(body))
         }
+        #[cfg(feature = "postgres")]
+        NamespaceCall::Synonyms => (Method::GET, format!("{v1_path}/config/synonyms"), None),
+        #[cfg(feature = "postgres")]
+        NamespaceCall::SetSynonyms(body) => (
+            Method::PUT,
+            format!("{v1_path}/config/synonyms"),
+            Some(body),
+        ),
+        #[cfg(feature = "postgres")]
+        NamespaceCall::Compaction => (Method::GET, format!("{v1_path}/config/compaction"), None),
+        #[cfg(feature = "postgres")]
+        NamespaceCall::SetCompaction(body) => (
+            Method::PUT,
+            format!("{v1_path}/config/compaction"),
+            Some(body),
+        ),
+        #[cfg(feature = "postgres")]
+        NamespaceCall::SetMetadata(body) => {
+            (Method::PATCH, format!("{v1_path}/metadata"), Some(body))
+        }
     }
 }
 

@@ -96,6 +96,8 @@ pub(super) struct Cursor {
     pub(super) table: String,
     pub(super) state: State,
     pub(super) shape: Shape,
+    /// The hashes of the attributes as the follower has declared them, by which the next copy tells flags from options set by hand.
+    pub(super) declarations: Option<String>,
     /// The documents are the rows at this position, apart from `part`.
     pub(super) lsn: Lsn,
     pub(super) part: Option<Part>,

@@ -7,7 +7,7 @@ use super::guard::giving_way;
 use super::postgres::{Database, Snapshot, identify_system};
 use super::replica::{Replica, Replicas};
 use super::session::{Session, Source, observe, patiently};
-use super::{Follower, refusal};
+use super::{Follower, options, refusal, settings};
 use crate::error::{Error, Result};
 use crate::runtime::clock::sleep_ms;
 
@@ -39,6 +39,7 @@ impl<'a> Source<'a> {
             database: self.database.address.database.clone(),
             table: self.table.name.clone(),
             shape: self.shape(),
+            declarations: Some(options::digests(&self.mapping.creation)),
             ..Cursor::default()
         }
     }
@@ -88,7 +89,10 @@ impl<'a> Source<'a> {
         };
         let replica = match replicas.all.pop_if(is_fresh) {
             Some(replica) => replica,
-            None => replicas.create(&self.mapping.creation, &cursor).await?,
+            None => {
+                settings::create_successor(follower, replicas, &self.mapping.creation, &cursor)
+                    .await?
+            }
         };
         // After a failover, the offset of the old copy could satisfy a query for a later transaction.
         for old in &mut replicas.all {
@@ -183,6 +187,7 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
             follower.note_start();
             let cursor = Cursor {
                 shape: source.shape(),
+                declarations: Some(options::digests(&source.mapping.creation)),
                 ..cursor
             };
             let mut session = Session {
@@ -209,6 +214,8 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
             session
         }
     };
+    let handover = settings::hand_over(follower, &replicas, &session.replica);
+    patiently(follower, &mut session.source.database, handover).await?;
     replicas.serve(&session.replica.name).await?;
     Box::pin(session.stream(&mut replicas)).await
 }

@@ -1,0 +1,122 @@
+//! Hands what was set by hand on the served copy of a table to the next copy.
+
+use serde_json::{Map, Value, json};
+
+use super::cursor::Cursor;
+use super::replica::{Replica, Replicas};
+use super::{Follower, options};
+use crate::cli::client::NamespaceCall;
+use crate::error::{ErrorKind, Result};
+
+/// Creates the namespace of a further copy, with the encryption and the attribute options of the served one.
+pub(super) async fn create_successor<'a>(
+    follower: &Follower<'_>,
+    replicas: &mut Replicas<'a>,
+    creation: &Value,
+    cursor: &Cursor,
+) -> Result<Replica<'a>> {
+    let Some(old) = replicas.served_replica() else {
+        return replicas.create(creation, cursor).await;
+    };
+    let metadata = old.call(NamespaceCall::Metadata).await?;
+    let digests = old.cursor().and_then(|cursor| cursor.declarations);
+    let mut plain = creation.clone();
+    if !metadata["encryption"]["key_name"].is_null() {
+        plain["encryption"] = metadata["encryption"].clone();
+    }
+    let inherited = options::inherit(&plain, &metadata["schema"], digests.as_deref());
+    match replicas.create(&inherited, cursor).await {
+        Err(error) if error.kind() == ErrorKind::InvalidRequest => {
+            let replica = replicas.create(&plain, cursor).await?;
+            follower.say(format_args!(
+                "`{}` starts without the attribute options of the old copy, so set them again: {}",
+                replica.name,
+                error.message()
+            ));
+            Ok(replica)
+        }
+        outcome => outcome,
+    }
+}
+
+/// The part of the metadata that can be set and does not stop the follower.
+fn distribution(metadata: &Value) -> Value {
+    let replicas = metadata["pinning"].get("replicas");
+    json!({"pinning": replicas.map(|count| json!({"replicas": count})), "sharding": metadata["sharding"]})
+}
+
+/// The fields of `old` that `new` does not have alike. Settings that both take from the server so stay the server's.
+fn changes(old: &Value, new: &Value) -> Option<Value> {
+    let mut fields = Map::new();
+    for (name, value) in old.as_object()? {
+        if new[name] != *value {
+            fields.insert(name.clone(), value.clone());
+        }
+    }
+    (!fields.is_empty()).then_some(fields.into())
+}
+
+#[derive(Clone, Copy)]
+enum SettingKind {
+    Synonyms,
+    Compaction,
+    Distribution,
+}
+
+impl SettingKind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Synonyms => "synonyms",
+            Self::Compaction => "compaction settings",
+            Self::Distribution => "pinning and shards",
+        }
+    }
+
+    async fn read(self, replica: &Replica<'_>) -> Result<Value> {
+        match self {
+            Self::Synonyms => replica.call(NamespaceCall::Synonyms).await,
+            Self::Compaction => replica.call(NamespaceCall::Compaction).await,
+            Self::Distribution => Ok(distribution(&replica.call(NamespaceCall::Metadata).await?)),
+        }
+    }
+
+    async fn copy(self, old: &Replica<'_>, new: &Replica<'_>) -> Result<()> {
+        let Some(body) = changes(&self.read(old).await?, &self.read(new).await?) else {
+            return Ok(());
+        };
+        let call = match self {
+            Self::Synonyms => NamespaceCall::SetSynonyms(&body),
+            Self::Compaction => NamespaceCall::SetCompaction(&body),
+            Self::Distribution => NamespaceCall::SetMetadata(&body),
+        };
+        new.call(call).await.map(drop)
+    }
+}
+
+/// Gives a whole copy the settings of the served one, just before it takes that place. A setting that the server refuses is told, and
+/// does not hold up the table.
+pub(super) async fn hand_over(
+    follower: &Follower<'_>,
+    replicas: &Replicas<'_>,
+    new: &Replica<'_>,
+) -> Result<()> {
+    let Some(old) = replicas.served_replica() else {
+        return Ok(());
+    };
+    for setting in [
+        SettingKind::Synonyms,
+        SettingKind::Compaction,
+        SettingKind::Distribution,
+    ] {
+        match setting.copy(old, new).await {
+            Err(error) if error.kind() != ErrorKind::Unavailable => follower.say(format_args!(
+                "`{}` lacks the {} of the old copy, so set them again: {}",
+                new.name,
+                setting.name(),
+                error.message()
+            )),
+            outcome => outcome?,
+        }
+    }
+    Ok(())
+}
