@@ -1,6 +1,7 @@
 //! The simulated world of `tests/sim` and `tests/mixed`: virtual time, a store, faulty links to it, and nodes that stall and crash.
 //!
-//! Read `seeds.rs` first, then `world.rs`; `link.rs` has the faults.
+//! Read `seeds.rs` first, then `world.rs`; `link.rs` has the faults. `scan.rs` searches the stored bytes, and `vectors.rs` reads the
+//! vector indexes for it.
 
 #![allow(missing_docs)]
 
@@ -8,7 +9,9 @@ pub mod link;
 pub mod network;
 pub mod node;
 pub mod random;
+pub mod scan;
 pub mod seeds;
 pub mod store;
 pub mod trap;
+pub mod vectors;
 pub mod world;

@@ -1,11 +1,9 @@
 //! Erasure, on request and by its deadline, beside kills: no marked value may stay in an object or on a cache disk.
 //!
-//! `history.rs` makes the histories, and `scan.rs` searches, and `vectors.rs` reads the vector indexes for it.
+//! `history.rs` makes the histories, and the harness's `scan.rs` searches.
 
 mod centroids;
 mod history;
-mod scan;
-mod vectors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,6 +21,7 @@ use elacsym_engine::types::document::RawValue;
 use elacsym_engine::types::filter::Filter;
 use harness::seeds::{Outcome, in_virtual_time};
 use harness::world::World;
+use harness::{scan, vectors};
 
 use self::history::{Cluster, DOCUMENTS, MINUTE_MS, UNDELETE_MS, id, name};
 use self::scan::{Mark, Scan};

@@ -14,16 +14,16 @@ use elacsym_engine::format::wal;
 use elacsym_engine::index::{IndexCoverage, OrdinalLookup, Pages, Work};
 use elacsym_engine::store::cache::{ClearStamp, Disk, PartKey, StoredPart};
 use elacsym_engine::types::AttrId;
-use harness::store::{Store, part};
 use parking_lot::Mutex;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::vectors::{Codes, Traces, Vector};
+use crate::store::{Store, part};
+use crate::vectors::{Codes, Traces, Vector};
 
 /// A value that occurs nowhere else. Statistics may cut a string, so its start alone is searched for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Mark {
+pub enum Mark {
     Id(u64),
     /// The text and the vector of one upsert.
     Version(u64),
@@ -32,7 +32,7 @@ pub(super) enum Mark {
 }
 
 impl Mark {
-    pub(super) fn text(self) -> String {
+    pub fn text(self) -> String {
         match self {
             Self::Id(n) => format!("qi{n:04}z"),
             Self::Version(n) => format!("qv{n:04}z"),
@@ -41,7 +41,7 @@ impl Mark {
     }
 }
 
-pub(super) fn vector(version: u64) -> Vector {
+pub fn vector(version: u64) -> Vector {
     let component = |i: usize| xxh3_64_with_seed(&version.to_le_bytes(), i as u64) >> 40;
     std::array::from_fn(|i| component(i) as f32 / (1 << 23) as f32 - 1.0)
 }
@@ -56,6 +56,7 @@ fn append_buffers(data: &ArrayData, bytes: &mut Vec<u8>) {
 }
 
 /// An object, decoded.
+#[derive(Debug)]
 struct Contents {
     /// The bytes, followed by all that it holds compressed or front-coded.
     bytes: Vec<u8>,
@@ -135,10 +136,11 @@ fn read_objects(store: &Store, is_wanted: impl Fn(&str) -> bool) -> Objects {
 }
 
 /// The decoded objects of a store at one time.
-pub(super) struct Scan(BTreeMap<String, Contents>);
+#[derive(Debug)]
+pub struct Scan(BTreeMap<String, Contents>);
 
 impl Scan {
-    pub(super) fn of(store: &Store) -> Self {
+    pub fn of(store: &Store) -> Self {
         Self::of_objects(&read_objects(store, |_| true))
     }
 
@@ -158,12 +160,12 @@ impl Scan {
             .collect()
     }
 
-    pub(super) fn has_tree(&self) -> bool {
+    pub fn has_tree(&self) -> bool {
         self.traces().iter().any(|traces| traces.is_of_tree)
     }
 
     /// Names the objects that hold a mark, each with one of them.
-    pub(super) fn find(&self, marks: &[Mark]) -> BTreeMap<String, Mark> {
+    pub fn find(&self, marks: &[Mark]) -> BTreeMap<String, Mark> {
         let (files, mut holders) = (self.traces(), BTreeMap::new());
         for mark in marks {
             let text = mark.text();
@@ -195,7 +197,7 @@ impl Scan {
     }
 
     /// Names the files of vector indexes that may hide a mark: they cannot be read, or have a code of none of the first `n_versions`.
-    pub(super) fn unexplained(&self, n_versions: u64) -> Vec<&String> {
+    pub fn unexplained(&self, n_versions: u64) -> Vec<&String> {
         let files = self.traces();
         let known: Vec<Codes> = (0..n_versions)
             .map(|version| Codes::of(&vector(version), &files))
@@ -215,7 +217,7 @@ fn contains(bytes: &[u8], part: &[u8]) -> bool {
 }
 
 /// A cache disk that can be searched, and outlives its node.
-pub(super) struct OpenDisk {
+pub struct OpenDisk {
     store: Arc<Store>,
     /// Each part with the files of the store when it was read, since it cannot be decoded by itself.
     parts: Mutex<BTreeMap<PartKey, (StoredPart, Objects)>>,
@@ -229,7 +231,7 @@ impl fmt::Debug for OpenDisk {
 }
 
 impl OpenDisk {
-    pub(super) fn new(store: &Arc<Store>) -> Self {
+    pub fn new(store: &Arc<Store>) -> Self {
         Self {
             store: Arc::clone(store),
             parts: Mutex::default(),
@@ -238,7 +240,7 @@ impl OpenDisk {
     }
 
     /// Finds a mark in a part, or in every file that the part may come from.
-    pub(super) fn find(&self, marks: &[Mark]) -> Option<Mark> {
+    pub fn find(&self, marks: &[Mark]) -> Option<Mark> {
         self.parts.lock().values().find_map(|(part, files)| {
             let mut sources = files.clone();
             sources.retain(|(_, file)| contains(file, &part.bytes));

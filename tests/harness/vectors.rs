@@ -10,7 +10,7 @@ use elacsym_engine::format::vector_index::identify;
 use elacsym_engine::types::DistanceMetric;
 use elacsym_engine::vector::rabitq::Space;
 
-pub(super) const DIMS: usize = 16;
+pub const DIMS: usize = 16;
 const PADDED_DIMS: usize = 64;
 /// The entries of a block, and the centroids of a group.
 const SLOTS: usize = 64;
@@ -21,18 +21,18 @@ const FLIPS_MAX: u32 = 2;
 /// The squared distance within which a centroid gives a vector away. Unrelated vectors are about 10 apart.
 const SAME_DISTANCE: f32 = 0.1;
 
-pub(super) type Vector = [f32; DIMS];
+pub type Vector = [f32; DIMS];
 type Point = [f32; PADDED_DIMS];
 
 /// The parts of one file that come from vectors.
 #[derive(Debug, Default)]
-pub(super) struct Traces {
+pub struct Traces {
     /// `None` in the files of leaves and pages, which borrow that of their root.
     space: Option<Space>,
     centroids: Vec<Point>,
-    pub(super) codes: Vec<u64>,
+    pub codes: Vec<u64>,
     /// Whether it is a root or has pages.
-    pub(super) is_of_tree: bool,
+    pub is_of_tree: bool,
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -85,7 +85,7 @@ impl<'a> Reader<'a> {
 
 impl Traces {
     /// Reads the section `clusters` of a segment's index file.
-    pub(super) fn of_clusters(section: &[u8]) -> Option<Self> {
+    pub fn of_clusters(section: &[u8]) -> Option<Self> {
         let mut reader = Reader(section);
         let seed = reader.seed()?;
         reader.take(12)?;
@@ -101,7 +101,7 @@ impl Traces {
     }
 
     /// Reads a file of a vector index; `None` for the working file of a build.
-    pub(super) fn of_file(key: &str, file: &Bytes) -> Option<Self> {
+    pub fn of_file(key: &str, file: &Bytes) -> Option<Self> {
         if !file.starts_with(&MAGIC) {
             return Self::of_pages(Reader(file)).or_else(|| Self::of_leaves(file));
         }
@@ -198,7 +198,7 @@ impl Traces {
     }
 
     /// Whether a centroid is this vector. `files` are all of the store.
-    pub(super) fn has_centroid(&self, vector: &Vector, files: &[&Self]) -> bool {
+    pub fn has_centroid(&self, vector: &Vector, files: &[&Self]) -> bool {
         self.spaces(files).into_iter().any(|space| {
             let placed = place(space, vector);
             self.centroids.iter().any(|centroid| {
@@ -216,10 +216,11 @@ fn place(space: &Space, vector: &Vector) -> Point {
 }
 
 /// The codes that a vector would have around each centroid of `files`, and as an outlier.
-pub(super) struct Codes(BTreeSet<u64>);
+#[derive(Debug)]
+pub struct Codes(BTreeSet<u64>);
 
 impl Codes {
-    pub(super) fn of(vector: &Vector, files: &[&Traces]) -> Self {
+    pub fn of(vector: &Vector, files: &[&Traces]) -> Self {
         let mut codes = BTreeSet::new();
         for file in files
             .iter()
@@ -236,7 +237,7 @@ impl Codes {
         Self(codes)
     }
 
-    pub(super) fn contains(&self, code: u64) -> bool {
+    pub fn contains(&self, code: u64) -> bool {
         self.0
             .iter()
             .any(|own| (own ^ code).count_ones() <= FLIPS_MAX)
