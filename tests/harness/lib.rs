@@ -5,6 +5,8 @@
 
 #![allow(missing_docs)]
 
+mod blocking;
+pub mod keys;
 pub mod link;
 pub mod network;
 pub mod node;

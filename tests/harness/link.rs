@@ -9,6 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::encryption::current_key;
 use elacsym_engine::store::{
     Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind,
 };
@@ -88,6 +89,8 @@ struct InFlightWrite {
     label: String,
     key: String,
     write: Write,
+    /// The name of the customer's key that the write names.
+    encryption_key: Option<String>,
 }
 
 impl InFlightWrite {
@@ -119,6 +122,9 @@ impl InFlightWrite {
                 CreateStatus::Created
             }
         };
+        if let (Some(service), CreateStatus::Created) = (&store.key_service, done) {
+            service.note_write(&self.key, self.encryption_key.clone());
+        }
         let content = match &self.write {
             Write::Create(bytes) | Write::Put(bytes) => xxh3_64(bytes),
             Write::Delete => 0,
@@ -223,6 +229,13 @@ impl Link {
     async fn write(&self, key: &str, write: Write) -> Result<WriteReceipt, StoreError> {
         self.pass().await;
         let name = write.name();
+        let encryption_key = match write {
+            Write::Create(_) | Write::Put(_) => current_key().map(|key| key.name.to_string()),
+            Write::Delete => None,
+        };
+        if let (Some(service), Some(encryption_key)) = (&self.store.key_service, &encryption_key) {
+            service.check_key(name, key, encryption_key)?;
+        }
         let sprung = self
             .world
             .trap
@@ -249,6 +262,7 @@ impl Link {
             label: self.label.clone(),
             key: key.to_owned(),
             write,
+            encryption_key,
         };
         self.world
             .network
@@ -321,6 +335,11 @@ impl Link {
         self.world.count(kind);
         self.world
             .note(format_args!("{} {name} {key} will be {fate:?}", self.label));
+    }
+
+    fn check_read(&self, name: &'static str, key: &str) -> Result<(), StoreError> {
+        let service = self.store.key_service.as_ref();
+        service.map_or(Ok(()), |service| service.check_read(name, key))
     }
 
     fn fetched(&self, key: &str, found: Option<Bytes>, date: Timestamp) -> GetOutcome {
@@ -396,6 +415,7 @@ impl Bucket for Link {
         let hidden = self.label == LAST_TO_OPEN && self.store.hides(key);
         let look = |store: &Store, now_ms| store.get(key, now_ms).filter(|_| !hidden);
         let (found, date) = self.read("get", key, look, show_bytes).await?;
+        self.check_read("get", key)?;
         Ok(self.fetched(key, found, date))
     }
 
@@ -407,6 +427,7 @@ impl Bucket for Link {
             found.map(|bytes| part(&bytes, &range))
         };
         let (found, date) = self.read("get_range", key, look, show_bytes).await?;
+        self.check_read("get_range", key)?;
         Ok(self.fetched(key, found, date))
     }
 
@@ -431,6 +452,10 @@ impl Bucket for Link {
     }
 
     fn url(&self) -> &str {
-        "sim://store"
+        // The engine allows keys only on this scheme. Nothing opens the URL.
+        match self.store.key_service {
+            Some(_) => "s3://simulated",
+            None => "sim://store",
+        }
     }
 }

@@ -167,8 +167,8 @@ pub struct Node {
     pub gate: Arc<Gate>,
     pub clock: Arc<NodeClock>,
     pub engine: Engine,
-    /// Ends with the node.
-    _background: Background,
+    /// Ends with the node. A node that scales to zero has none.
+    _background: Option<Background>,
     pub metrics: Arc<Metrics>,
     pub bucket: Arc<dyn Bucket>,
     pub entropy: Arc<SeededEntropy>,
@@ -248,10 +248,13 @@ impl Node {
             ..EngineOptions::default()
         };
         adjust(&mut engine_options);
+        let has_background = !engine_options.scales_to_zero;
         let engine = Engine::new(its_world.clone(), engine_options);
-        let background = engine
-            .jobs()
-            .start(its_world, options.background, ModelLoading::AtStart);
+        let background = has_background.then(|| {
+            engine
+                .jobs()
+                .start(its_world, options.background, ModelLoading::AtStart)
+        });
         world.note(format_args!("{label} starts"));
         Arc::new(Self {
             label,

@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::blocking::BlockingTurns;
+
 /// Threads that run seeds; each simulation is on one.
 const THREADS: usize = 2;
 
@@ -34,11 +36,11 @@ pub struct Outcome {
 
 /// Runs a simulation on a virtual clock, which advances when all tasks are idle.
 pub fn in_virtual_time<T>(simulation: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .expect("a runtime starts");
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    let turns = BlockingTurns::install(&mut builder);
+    let runtime = builder.build().expect("a runtime starts");
+    let _last_turn = turns.last_turn();
     runtime.block_on(simulation)
 }
 

@@ -8,6 +8,8 @@ use elacsym_engine::store::{ListEntry, StoreKind};
 use elacsym_engine::types::Timestamp;
 use parking_lot::Mutex;
 
+use crate::keys::KeyService;
+
 /// The lag of a stale replica, milliseconds.
 const STALE_MS: u64 = 3_000;
 
@@ -56,6 +58,8 @@ pub struct Store {
     graves: Mutex<BTreeMap<String, Bytes>>,
     /// Slots created in blocks whose heads had been deleted.
     n_void_slots: Mutex<u64>,
+    /// `None` for a store without customer-managed keys.
+    pub key_service: Option<KeyService>,
 }
 
 impl Store {
@@ -67,6 +71,7 @@ impl Store {
             n_slots_created: Mutex::new(0),
             graves: Mutex::default(),
             n_void_slots: Mutex::new(0),
+            key_service: None,
         }
     }
 
