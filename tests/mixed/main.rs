@@ -9,6 +9,8 @@
 //! `feeds.rs` the consumers of change feeds, `vectors.rs` and `ranking.rs` the searches, `embeddings.rs` the models and their vectors,
 //! `loads.rs` the steps of distributed loads, and `audit.rs` the restores of every snapshot and backup.
 //!
+//! `lineage/` is a second kind of run on the same servers, with one call at a time: erasure among reused names, aliases and backups.
+//!
 //! `ELACSYM_TEST_SEEDS`, `ELACSYM_TEST_SEED` and `ELACSYM_TEST_SIM` select seeds as in `tests/sim`.
 
 mod audit;
@@ -17,6 +19,7 @@ mod draw;
 mod embeddings;
 mod feeds;
 mod judge;
+mod lineage;
 mod loads;
 mod model;
 mod objects;

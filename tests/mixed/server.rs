@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use elacsym::config::{KeyDigest, ServerSettings, Settings};
+use elacsym::config::{KeyDigest, Settings};
 use elacsym::engine::{EngineOptions, WriteLimits};
 use elacsym::error::{Error, ErrorKind};
 use elacsym::http::{App, Router, router};
@@ -104,15 +104,30 @@ impl Server {
                 options.bulk_bytes = 1 << 20;
                 options.compaction.policy.target_bytes = 3_000;
             }
-            options.models = embeddings::models();
-            options.model_endpoint = Some(Arc::clone(provider) as _);
             options.expiry_grace_ms = 0;
             options.vector_index.min_rows = 2;
             options.vector_index.quiet_ms = 50;
+        };
+        Self::start_with(provider, store, options, label, adjust)
+    }
+
+    /// Starts a server whose engine options `adjust` has changed.
+    pub(super) fn start_with(
+        provider: &Arc<Provider>,
+        store: &Arc<Store>,
+        options: NodeOptions,
+        label: String,
+        adjust: impl FnOnce(&mut EngineOptions),
+    ) -> Self {
+        let mut settings = Settings::default();
+        let adjust = |options: &mut EngineOptions| {
+            options.models = embeddings::models();
+            options.model_endpoint = Some(Arc::clone(provider) as _);
             options.write_limits = WriteLimits::default();
+            adjust(options);
+            settings.server.scale_to_zero = options.scales_to_zero;
         };
         let node = Node::start_with(&provider.world, store, options, None, label, adjust);
-        let mut settings = Settings::default();
         settings.auth.key_digests = Vec::from_iter(KeyDigest::parse(OPERATOR_DIGEST));
         let tenancy = Arc::new(Tenancy::new(&node.engine, &settings).expect("valid settings"));
         let router = router(App {
@@ -121,7 +136,7 @@ impl Server {
             metrics: Arc::clone(&node.metrics),
             budget: MemoryBudget::new("request bodies", 1 << 30, 100),
             compute: Arc::new(ComputePool::inline()),
-            settings: Arc::new(ServerSettings::default()),
+            settings: Arc::new(settings.server),
             clock: Arc::clone(&node.clock) as _,
             entropy: Arc::clone(&node.entropy) as _,
         });
