@@ -3,6 +3,7 @@
 import signal
 
 import psycopg
+import pytest
 from processes import eventually
 from rig import await_line, kill
 
@@ -25,6 +26,7 @@ def can_update(rig):
     return True
 
 
+@pytest.mark.quick
 def test_generated_column_in_the_replica_identity_stops_no_statement(rig):
     rig.sql(f"{TABLE}; {STORED}; {FULL}")
     follower = rig.follow()
@@ -47,6 +49,7 @@ def test_generated_column_in_the_replica_identity_stops_no_statement(rig):
     assert rig.slots_and_publications() == before
 
 
+@pytest.mark.quick
 def test_table_that_loses_its_identity_is_released_and_followed_again_once_mended(rig):
     rig.sql(f"{PARTITIONED} insert into items values (1, 'A'), (100, 'B')")
     follower = rig.follow()
@@ -84,6 +87,7 @@ def test_publication_is_withdrawn_while_the_server_hangs(rig):
     await_line(follower, "withdrew the publication")
 
 
+@pytest.mark.quick
 def test_publication_of_an_older_follower_is_mended_without_a_new_copy_or_withdrawn(rig):
     rig.sql(f"{TABLE}; {STORED}")
     kill(rig.follow())

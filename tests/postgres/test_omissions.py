@@ -73,6 +73,7 @@ def test_copy_resumes_after_undecodable_keys_and_in_the_order_of_an_extension(ri
     assert rig.copy_name() == "items-pg1"
 
 
+@pytest.mark.quick
 def test_tables_that_inherit_are_named_and_an_unlogged_partition_is_refused(rig):
     rig.sql("create table items (id int primary key); create table items_2024 () inherits (items)")
     rig.sql("insert into items_2024 values (1)")
