@@ -89,7 +89,8 @@ impl Run {
             return false;
         };
         let mut failures = report.failures.iter();
-        failures.all(|(_, error)| error.code() == Code::EncryptionKeyUnavailable)
+        report.missed_deadlines.is_empty()
+            && failures.all(|(_, error)| error.code() == Code::EncryptionKeyUnavailable)
     }
 
     /// Lets the time of a deadline pass, and requires what the deployment promises for it.

@@ -38,7 +38,8 @@ use harness::world::World;
 use self::deadline::{DEADLINE_EXCUSED, DEADLINE_MET, DEADLINE_MS};
 use self::draw::Workload;
 use self::erasure::{CLEAN_RECEIPT, RECEIPT, Receipt};
-use self::model::{Model, VersionNumber};
+use self::model::{Contents, Model, VersionNumber};
+use self::observe::Fact;
 use self::places::{PLACES, Places};
 use self::step::{ENCRYPTION_KEY, Name, Step};
 use crate::embeddings::Provider;
@@ -345,6 +346,13 @@ impl Run {
         if !has_succeeded {
             self.note_leftovers(step);
             self.model.forget_collected_bases(&found);
+            // A first write creates its namespace before its commit.
+            if let Step::Upsert { name, has_key, .. } = step
+                && self.model.is_free(name)
+                && found.contains(&Fact::Namespace((*name).to_owned()))
+            {
+                self.model.create(name, *has_key, Contents::default());
+            }
             if self.model.facts() == found {
                 return Ok(false);
             }

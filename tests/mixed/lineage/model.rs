@@ -312,7 +312,7 @@ impl Model {
         &mut self.incarnations[number]
     }
 
-    fn create(&mut self, name: Name, has_key: bool, contents: Contents) {
+    pub(super) fn create(&mut self, name: Name, has_key: bool, contents: Contents) {
         self.incarnations.push(Incarnation {
             name,
             life: Life::Live,

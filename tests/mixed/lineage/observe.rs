@@ -138,7 +138,8 @@ pub(super) fn text(item: &Value, field: &str) -> String {
 
 /// The query for all documents; `as_of` may be null.
 pub(super) fn query_all(name: &str, as_of: &Value) -> Request {
-    let query = json!({"rank_by": ["id", "asc"], "limit": 100, "include_attributes": [USER, TEXT], "as_of": as_of});
+    let query =
+        json!({"rank_by": ["id", "asc"], "limit": 100, "include_attributes": true, "as_of": as_of});
     Request::query(name, &query)
 }
 
