@@ -23,6 +23,12 @@ pub(super) struct Contract<'a> {
     pub(super) deletions: BTreeMap<IncarnationNumber, Vec<Version>>,
 }
 
+/// Versions that are left in none of some namespaces, nor in their snapshots and backups.
+pub(super) struct Promise<'a> {
+    pub(super) scope: &'a Incarnations,
+    pub(super) versions: BTreeSet<VersionNumber>,
+}
+
 impl Subject {
     pub(super) fn matches(self, version: &Version) -> bool {
         match self {
@@ -147,16 +153,24 @@ impl<'a> Contract<'a> {
             && self.model.incarnations[number].life != Life::Live
     }
 
-    /// The versions of which a clean receipt leaves none in the scope, if `erased_documents` were deleted by the request and its
-    /// earlier attempts.
-    pub(super) fn promised_versions(
-        &self,
-        erased_documents: &BTreeSet<VersionNumber>,
-    ) -> BTreeSet<VersionNumber> {
-        let is_promised = |number: &VersionNumber| {
-            let version = &self.model.versions[*number];
-            self.erasure.subject.matches(version) || erased_documents.contains(&version.document)
+    /// The promises of a clean receipt, if the request and its earlier attempts have deleted `erased_documents`. Those reach a
+    /// namespace outside the lineage only by a copy, which makes them other documents.
+    pub(super) fn promises(&self, erased_documents: &BTreeSet<VersionNumber>) -> [Promise<'_>; 2] {
+        let select = |is_wanted: &dyn Fn(&Version) -> bool| {
+            let numbers = 0..self.model.versions.len();
+            numbers
+                .filter(|number| is_wanted(&self.model.versions[*number]))
+                .collect()
         };
-        (0..self.model.versions.len()).filter(is_promised).collect()
+        [
+            Promise {
+                scope: &self.scope,
+                versions: select(&|version| self.erasure.subject.matches(version)),
+            },
+            Promise {
+                scope: &self.lineage,
+                versions: select(&|version| erased_documents.contains(&version.document)),
+            },
+        ]
     }
 }

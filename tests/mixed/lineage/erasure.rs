@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::Run;
-use super::contract::Contract;
+use super::contract::{Contract, Promise};
 use super::model::{Contents, IncarnationNumber, Life, Model, VersionNumber};
 use super::observe::{Fact, Facts, items, query_all, rows_of, snapshot_fact, text};
 use super::step::{Erasure, MERGE_BASE, Subject, mark_of};
@@ -183,35 +183,41 @@ impl Run {
         check_dropped(&before, &contract, receipt, &found)?;
         self.check_snapshots().await?;
         if receipt.is_clean() {
-            let erased_documents = &self.model.erased[&(contract.named, erasure.subject)];
-            let versions = contract.promised_versions(erased_documents);
-            self.check_clean_receipt(&contract, versions).await?;
+            self.check_clean_receipt(&contract, erasure).await?;
         }
         Ok(())
     }
 
     /// The model's documents are those that reads, `as_of` and the final restores return, so the model can name the holders.
-    async fn check_clean_receipt(
-        &self,
-        contract: &Contract<'_>,
-        mut versions: BTreeSet<VersionNumber>,
-    ) -> Verdict {
-        let holders = self.model.holders(&contract.scope, &versions);
-        if !holders.is_empty() {
-            return Err(format!("the receipt is clean, but {}", holders.join("; ")));
-        }
-        self.check_history(contract.named, &versions).await?;
-        // The bytes do not tell whose they are, and namespaces outside the scope may keep their own.
-        for (number, namespace) in self.model.incarnations.iter().enumerate() {
-            if !contract.scope.contains(&number) {
-                versions.retain(|version| !namespace.ever_stored.contains(version));
+    async fn check_clean_receipt(&self, contract: &Contract<'_>, erasure: &Erasure) -> Verdict {
+        let erased_documents = &self.model.erased[&(contract.named, erasure.subject)];
+        let mut promised_versions = BTreeSet::new();
+        let mut gone_versions = BTreeSet::new();
+        for Promise {
+            scope,
+            mut versions,
+        } in contract.promises(erased_documents)
+        {
+            let holders = self.model.holders(scope, &versions);
+            if !holders.is_empty() {
+                return Err(format!("the receipt is clean, but {}", holders.join("; ")));
             }
+            promised_versions.extend(&versions);
+            // The bytes do not tell whose they are, and namespaces outside the scope may keep their own.
+            for (number, namespace) in self.model.incarnations.iter().enumerate() {
+                if !scope.contains(&number) {
+                    versions.retain(|version| !namespace.ever_stored.contains(version));
+                }
+            }
+            gone_versions.extend(versions);
         }
+        self.check_history(contract.named, &promised_versions)
+            .await?;
         self.world.count_many(
             "version sought after a clean receipt",
-            versions.len() as u64,
+            gone_versions.len() as u64,
         );
-        self.check_bytes("the receipt is clean", &versions)
+        self.check_bytes("the receipt is clean", &gone_versions)
     }
 
     /// Requires that a few earlier states of a namespace are gone, or have none of `versions`.
@@ -330,7 +336,8 @@ fn check_dropped(
     {
         let mut namesakes = (0..before.incarnations.len())
             .filter(|number| before.incarnations[*number].name == holder.namespace);
-        if !namesakes.any(|number| contract.may_end(number)) {
+        let is_unborn = before.failed_births.contains(holder.namespace.as_str());
+        if !is_unborn && !namesakes.any(|number| contract.may_end(number)) {
             return Err(format!(
                 "an erasure has ended a namespace that it does not name: {holder:?}"
             ));

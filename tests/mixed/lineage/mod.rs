@@ -354,6 +354,7 @@ impl Run {
                 self.model.create(name, *has_key, Contents::default());
             }
             if self.model.facts() == found {
+                self.model.failed_births.extend(step.target());
                 return Ok(false);
             }
         }

@@ -68,6 +68,8 @@ pub(super) struct Model {
     pub(super) incarnations: Vec<Incarnation>,
     pub(super) backups: BTreeMap<BackupPath, Backup>,
     pub(super) aliases: BTreeMap<Name, Name>,
+    /// The targets of failed branches, copies and restores. A receipt calls their remains a deleted namespace.
+    pub(super) failed_births: BTreeSet<Name>,
     pub(super) is_key_revoked: bool,
     pub(super) is_west_unmounted: bool,
     /// Whether any namespace was given an embedding. A merge is refused until its backfill ends.

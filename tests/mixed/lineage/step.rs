@@ -151,6 +151,16 @@ impl Step {
         }
     }
 
+    /// The name of the namespace that the step may create from another.
+    pub(super) fn target(&self) -> Option<Name> {
+        match self {
+            Self::Branch { target, .. } | Self::Copy { target, .. } => Some(target),
+            Self::RestoreSnapshot { target, .. } => *target,
+            Self::RestoreBackup { path, target } => target.or(Some(path.name)),
+            _ => None,
+        }
+    }
+
     /// The request, whose documents get the versions from `next_version`; `None` for a step that is no call.
     pub(super) fn request(&self, next_version: usize, places: &Places) -> Option<Request> {
         let post = |name: Name, path: &str, body: Value| {
