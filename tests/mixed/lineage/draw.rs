@@ -48,7 +48,7 @@ pub(super) struct Workload {
     kinds: Vec<Kind>,
     /// The name of the last step, which the next one prefers.
     focus: Name,
-    /// The reactions to a deletion or a receipt, which come before new steps if the model allows them.
+    /// The reactions to a step or a receipt, which come before new steps if the model allows them.
     reactions: VecDeque<Step>,
     n_labels: u64,
 }
@@ -113,6 +113,11 @@ impl Workload {
                 self.draw_allowed(random, model, kind)
             });
             if let Some(step) = step {
+                if matches!(&step, Step::Backup(path) if path.place == Place::West)
+                    && random.strikes(400)
+                {
+                    self.reactions.push_back(Step::SetWestUnmounted(true));
+                }
                 return step;
             }
         }

@@ -54,7 +54,7 @@ const ATTEMPTS_MAX: u64 = 4;
 const KEY_RECHECK_MS: u64 = 60_000;
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 22] = [
+const EVENTS: [&str; 23] = [
     "clean receipt of deleted documents",
     "version sought after a clean receipt",
     "holder dropped",
@@ -65,6 +65,7 @@ const EVENTS: [&str; 22] = [
     "erasure through an alias",
     "erasure beside a backup in another place",
     "erasure beside a revoked key",
+    "directory unmounted or mounted",
     "erasure killed",
     "other step killed",
     "maintain killed",
