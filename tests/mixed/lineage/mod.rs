@@ -410,9 +410,15 @@ fn erasure_changes_only_what_it_names_and_a_clean_receipt_is_true() {
 
 #[test]
 fn lineage_simulation_gives_the_same_trace_for_the_same_seed() {
-    // Between them, these have all deployments, keys and directories.
-    for seed in [2, 5, 21] {
-        let [first, second] = [(); 2].map(|()| simulate(seed, false).trace_hash);
-        assert_eq!(first, second, "seed {seed}");
+    // Between them, these seeds have all deployments, keys and directories.
+    let mut has_used_directories = false;
+    for seed in [1, 9, 17, 45] {
+        let [first, second] = [(); 2].map(|()| simulate(seed, false));
+        assert_eq!(first.trace_hash, second.trace_hash, "seed {seed}");
+        has_used_directories |= first.counts.contains_key("backup in another place");
     }
+    assert!(
+        has_used_directories,
+        "choose a seed that backs up to a directory"
+    );
 }
