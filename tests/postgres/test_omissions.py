@@ -73,6 +73,18 @@ def test_copy_resumes_after_undecodable_keys_and_in_the_order_of_an_extension(ri
     assert rig.copy_name() == "items-pg1"
 
 
+def test_copy_starts_over_if_the_order_of_its_key_changes(rig):
+    rig.sql("create table items (id text primary key, title text)")
+    rig.sql("insert into items select (array['a', 'B'])[1 + n % 2] || n, n from generate_series(1, 1500) n")
+    follower = rig.follow("--commit-size=1KiB", until="copying")
+    eventually(lambda: rig.cursor()["rows_copied"] > 30)
+    kill(follower)
+    assert rig.cursor()["state"] == "copying"
+    rig.sql('alter table items alter id type text collate "und-x-icu"')
+    rig.follow()
+    assert texts(rig) == sorted(title for (title,) in rig.sql("select title from items"))
+
+
 @pytest.mark.quick
 def test_tables_that_inherit_are_named_and_an_unlogged_partition_is_refused(rig):
     rig.sql("create table items (id int primary key); create table items_2024 () inherits (items)")

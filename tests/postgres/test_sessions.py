@@ -32,6 +32,28 @@ def test_table_is_found_by_the_search_path_but_no_function_is(rig):
     rig.run("--table=items", "--stop", url=url)
 
 
+def test_functions_of_indexes_and_event_triggers_keep_the_search_path_of_the_role(rig):
+    rig.sql("""
+        create function inner_fold(text) returns text language sql immutable as 'select lower($1)';
+        create function fold(text) returns text language sql immutable as 'select inner_fold($1)';
+        create table items (id varchar primary key, title text);
+        create index on items (fold(title));
+        insert into items values ('a', 'A');
+        create table ddl_log (tag text);
+        create function log_ddl() returns event_trigger language plpgsql as
+            $$ begin insert into ddl_log values (tg_tag); end $$;
+        create event trigger log_ddl on ddl_command_end execute function log_ddl();
+        create function compare(varchar, varchar) returns boolean language plpgsql as $$ begin raise 'foreign'; end $$;
+        create operator = (leftarg = varchar, rightarg = varchar, function = compare)""")
+    rig.follow()
+    rig.sql("insert into items values ('b', 'B')")
+    assert list(rig.documents()) == ["a", "b"]
+    rig.run("--verify", "--repair")
+    rig.sql("alter role app set default_transaction_read_only = on")
+    rig.run("--stop")
+    assert not rig.sql("select from pg_publication")
+
+
 def test_settings_of_the_role_and_of_options_neither_end_a_copy_nor_change_values(rig):
     rig.sql("create table items (id int primary key, day date, span interval, data bytea)")
     rig.sql(r"insert into items values (1, '2024-02-03', '1 day', '\x00ff'); create role follower login superuser")

@@ -28,9 +28,11 @@ pub(super) struct Shape {
     pub(super) mapping: String,
     file: u32,
     revision: String,
-    /// `None`, like `types`, in the cursor of an older follower.
+    /// `None`, like the following fields, in the cursor of an older follower.
     attachments: Option<String>,
     types: Option<String>,
+    /// The collations of the key, in whose order a copy resumes.
+    collations: Option<Vec<u32>>,
 }
 
 impl Shape {
@@ -44,6 +46,9 @@ impl Shape {
             revision: mapping.revision(),
             attachments: Some(table.attachments.clone()),
             types: Some(mapping.type_definitions()),
+            collations: Some(Vec::from_iter(
+                mapping.key_columns().iter().map(|column| column.collation),
+            )),
         }
     }
 
@@ -70,6 +75,10 @@ impl Shape {
             (
                 self.types.is_some() && self.types != later.types,
                 "the type of a column was altered",
+            ),
+            (
+                self.collations.is_some() && self.collations != later.collations,
+                "the key has another collation",
             ),
             // Either alone changes no value: VACUUM FULL makes a new file, and SET DEFAULT alters a column.
             (

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::changes::{Field, Key, Row};
 use super::plan::{Choice, Plan};
 use super::postgres::{
-    Cell, Charset, Column, Table, UNDECODABLE, quote_name, quote_value, unconverted,
+    Cell, Charset, Column, Table, UNDECODABLE, quote_name, quote_value, unconverted, with_role_path,
 };
 use super::values::{Conversion, Element, Kind, quote};
 use crate::error::{Error, Result};
@@ -336,7 +336,7 @@ impl ColumnMap {
         .join(", ")
     }
 
-    /// Whether one comparison of rows can name the operators for all columns of the key. No schema but the catalog is searched.
+    /// Whether one comparison of rows can name the operators for all columns of the key.
     fn has_builtin_operators(&self) -> bool {
         self.key_columns()
             .iter()
@@ -372,7 +372,7 @@ impl ColumnMap {
         let condition = if parts.is_empty() {
             "true".to_owned()
         } else if self.has_builtin_operators() {
-            format!("({key}) > {}", tuple(parts))
+            format!("({key}) OPERATOR(pg_catalog.>) {}", tuple(parts))
         } else {
             let later =
                 (1..=parts.len()).map(|n_parts| self.key_comparison(&parts[..n_parts], ">"));
@@ -382,26 +382,19 @@ impl ColumnMap {
                 Vec::from_iter(later).join(" OR ")
             )
         };
-        unconverted(&format!(
-            "SELECT {} FROM {} WHERE {condition} ORDER BY {key}",
-            self.list(usize::MAX),
-            table.source()
-        ))
+        self.select(table, &format!("{condition} ORDER BY {key}"))
     }
 
-    /// The query for the rows with these keys.
+    /// The query for the rows with these keys. `IN` cannot name the schema of its operator.
     pub(super) fn rows_of_sql(&self, table: &Table, keys: &[Key]) -> String {
-        let condition = if self.has_builtin_operators() {
-            let tuples = Vec::from_iter(keys.iter().map(|key| tuple(&key.parts))).join(", ");
-            format!("({}) IN ({tuples})", self.list(self.n_key_columns))
-        } else {
-            Vec::from_iter(keys.iter().map(|key| self.key_comparison(&key.parts, "="))).join(" OR ")
-        };
-        unconverted(&format!(
-            "SELECT {} FROM {} WHERE {condition}",
-            self.list(usize::MAX),
-            table.source()
-        ))
+        let conditions = keys.iter().map(|key| self.key_comparison(&key.parts, "="));
+        self.select(table, &Vec::from_iter(conditions).join(" OR "))
+    }
+
+    fn select(&self, table: &Table, condition: &str) -> String {
+        let columns = self.list(usize::MAX);
+        let query = format!("SELECT {columns} FROM {} WHERE {condition}", table.source());
+        unconverted(&with_role_path(&query))
     }
 }
 

@@ -7,7 +7,7 @@ use super::address::Address;
 use super::charset::{CHARACTERS_SQL, Charset, UNCHECKED_NAMES_SQL};
 use super::connection::{Connection, quote_name, quote_text};
 use super::lookout::{Backend, publish_generated_sql};
-use super::settings::qualify_table;
+use super::settings::{publication_change, qualify_table, with_role_path};
 use super::table::{Column, DESCRIPTION_SQL, Table};
 use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
@@ -161,8 +161,9 @@ impl<'a> Database<'a> {
     /// Like [`describe`](Self::describe), after any migration whose commit the stream may have passed: that is in the log before
     /// it is visible, and holds its lock until then.
     pub(in crate::cli::follow) async fn describe_locked(&mut self, table: &Table) -> Result<Table> {
-        let statement = format!("SELECT FROM {} LIMIT 0;", table.source());
-        let table = self.describe_after(&statement).await?;
+        let table = self
+            .describe_after(&format!("{};", table.lock_sql()))
+            .await?;
         table.ok_or_else(|| self.missing_table())
     }
 
@@ -294,8 +295,8 @@ impl<'a> Database<'a> {
             )));
         }
         self.drop_publication().await?;
-        self.ask::<()>(&format!("BEGIN; {}", self.publication_sql(table)))
-            .await?;
+        let creation = with_role_path(&self.publication_sql(table));
+        self.ask::<()>(&format!("BEGIN; {creation}")).await?;
         let table = self.describe().await?;
         table.check()?;
         self.ask::<()>("COMMIT").await?;
@@ -308,8 +309,8 @@ impl<'a> Database<'a> {
     }
 
     pub(in crate::cli::follow) async fn drop_publication(&mut self) -> Result<()> {
-        self.ask(&format!("DROP PUBLICATION IF EXISTS {}", self.slot))
-            .await
+        let sql = format!("DROP PUBLICATION IF EXISTS {}", self.slot);
+        self.ask(&publication_change(&sql)).await
     }
 
     pub(in crate::cli::follow) async fn drop_slot(&mut self) -> Result<()> {

@@ -8,6 +8,7 @@ use tokio::sync::Mutex;
 use super::address::Address;
 use super::connection::{Connection, quote_text};
 use super::database::ask;
+use super::settings::publication_change;
 use crate::error::Result;
 
 const PUBLICATIONS_SQL: &str = include_str!("publications.sql");
@@ -106,8 +107,8 @@ impl<'a> Lookout<'a> {
     }
 
     pub(in crate::cli::follow) async fn withdraw(&self, publication: &Publication) -> Result<()> {
-        self.ask(&format!("DROP PUBLICATION IF EXISTS {}", publication.name))
-            .await
+        let sql = format!("DROP PUBLICATION IF EXISTS {}", publication.name);
+        self.ask(&publication_change(&sql)).await
     }
 
     /// Adds the generated columns. No change of a row is lost by that, so a comment lets `table.sql` report the identity from before,
@@ -121,7 +122,7 @@ impl<'a> Lookout<'a> {
             "{}; COMMENT ON PUBLICATION {name} IS 'Continues version {version}'",
             publish_generated_sql(name)
         );
-        self.ask(&sql).await
+        self.ask(&publication_change(&sql)).await
     }
 
     pub(in crate::cli::follow) async fn lock_waits(&self, backend: &Backend) -> Result<LockWaits> {

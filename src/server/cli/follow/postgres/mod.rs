@@ -26,4 +26,5 @@ pub(super) use self::database::{Database, SlotStatus};
 pub(super) use self::lookout::{Backend, Lookout, Publication, publish_generated_sql};
 pub(super) use self::messages::{Cell, Message, Relation, data_row};
 pub(super) use self::replication::{Snapshot, Stream, identify_system};
+pub(super) use self::settings::with_role_path;
 pub(super) use self::table::{Column, Table};

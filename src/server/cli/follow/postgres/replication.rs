@@ -63,10 +63,7 @@ impl Snapshot {
         self.position = position.ok_or_else(|| {
             Error::unavailable("PostgreSQL has not named the position of a new slot")
         })?;
-        connection
-            .run(&format!("SELECT FROM {} LIMIT 0", table.source()))
-            .await
-            .map(drop)
+        connection.run(&table.lock_sql()).await.map(drop)
     }
 
     /// Ends the transaction and its lock, and keeps a temporary slot.

@@ -92,6 +92,19 @@ pub(super) async fn prepare(
     connection.run(&sql).await.map(drop)
 }
 
+/// Runs a statement under the role's own `search_path`. The statement must name the schema of each of its functions and operators.
+///
+/// Planning a query reads the functions of the table's indexes, and a change of a publication runs the database's event triggers.
+/// Their authors have relied on that path.
+pub(in crate::cli::follow) fn with_role_path(statement: &str) -> String {
+    format!("SET LOCAL search_path TO DEFAULT; {statement}; SET LOCAL search_path = ''")
+}
+
+/// Runs statements that drop or mend the follower's own publication, which a role that is read-only by default must not prevent.
+pub(super) fn publication_change(statements: &str) -> String {
+    format!("SET TRANSACTION READ WRITE; {}", with_role_path(statements))
+}
+
 /// Adds the schema in which the role's own `search_path` finds a table. Returns any other name unchanged.
 pub(super) async fn qualify_table(connection: &mut Connection, name: &str) -> Result<String> {
     let mut unquoted_parts = name.split('"').step_by(2);

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use super::settings::with_role_path;
 use crate::error::{Error, Result};
 
 /// Describes the table `$1` and its publication `$2` as JSON. It takes no lock on the table, so it never waits for a migration.
@@ -23,6 +24,8 @@ pub(in crate::cli::follow) struct Column {
     pub(in crate::cli::follow) definition: Option<String>,
     /// For a column of the key, the schema of its comparison operators, unless that is `pg_catalog`.
     pub(in crate::cli::follow) operator_schema: Option<String>,
+    /// The id of its collation, or 0.
+    pub(in crate::cli::follow) collation: u32,
     /// The transaction that last altered it.
     pub(in crate::cli::follow) version: String,
     pub(in crate::cli::follow) is_generated: bool,
@@ -77,6 +80,11 @@ impl Table {
     pub(in crate::cli::follow) fn source(&self) -> String {
         let only = if self.is_partitioned() { "" } else { "ONLY " };
         format!("{only}{}", self.name)
+    }
+
+    /// The statement that takes the locks of a query. `LOCK TABLE` would need the right to read every column.
+    pub(super) fn lock_sql(&self) -> String {
+        with_role_path(&format!("SELECT FROM {} LIMIT 0", self.source()))
     }
 
     /// The statement that makes the key the replica identity of the table or of a partition.

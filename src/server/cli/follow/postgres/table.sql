@@ -117,6 +117,7 @@ SELECT json_build_object(
         JOIN pg_namespace n ON n.oid = operator.oprnamespace AND n.nspname <> 'pg_catalog'
         WHERE a.attnum = ANY (key.numbers)
       ),
+      'collation', a.attcollation::int8,
       'version', a.xmin::text,
       'is_generated', a.attgenerated <> '',
       'is_virtual', a.attgenerated = 'v',
