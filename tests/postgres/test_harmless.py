@@ -193,3 +193,24 @@ def test_migration_of_several_partitions_does_not_deadlock_with_the_follower(rig
         eventually(lambda: rig.sql("select from pg_locks where not granted and waitstart < now() - interval '1.2s'"))
         connection.execute("alter table low alter title set default 'x'; insert into items values (1, 'A')")
     assert rig.documents() == {1: {"title": "A"}}
+
+
+def test_later_table_of_the_same_name_does_not_take_the_place_of_the_followed_one(rig):
+    rig.sql("create table items (id int primary key); insert into items values (1)")
+    rig.follow("--table=items")
+    rig.sql("create schema app; create table app.items (title text)")
+    rig.sql("select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'elacsym'")
+    rig.sql("insert into public.items values (2)")
+    assert list(rig.documents()) == [1, 2]
+    assert rig.copy_name() == "items-pg1"
+
+
+def test_start_tells_of_a_closed_schema_of_the_key_and_of_synchronous_replication(rig):
+    rig.sql("create schema types; create extension citext schema types; create role reader login replication")
+    rig.sql("create table items (id types.citext primary key); grant select on items to reader")
+    refusal = rig.run(url=rig.postgres.url.replace("app@", "reader@"), status=2)
+    assert 'GRANT USAGE ON SCHEMA "types" TO "reader"' in refusal
+    rig.sql("alter system set synchronous_standby_names = '*'")
+    rig.sql("select pg_reload_conf()")
+    eventually(lambda: rig.sql("show synchronous_standby_names") == [("*",)])
+    rig.follow(until="synchronous standby")

@@ -73,6 +73,21 @@ def test_copy_resumes_after_undecodable_keys_and_in_the_order_of_an_extension(ri
     assert rig.copy_name() == "items-pg1"
 
 
+@pytest.mark.parametrize(("kind", "value"), [("pair", "row(n % 7, n)::pair"), ("tone", "'low'")])
+def test_copy_resumes_after_a_key_of_a_composite_type_or_of_a_domain_over_an_enum(rig, kind, value):
+    rig.sql("create type pair as (a int, b int); create type pitch as enum ('low'); create domain tone as pitch")
+    rig.sql(f"create table items (kind {kind}, number int, title text, primary key (kind, number))")
+    rig.sql(f"insert into items select {value}, n, n from generate_series(1, 1500) n")
+    follower = rig.follow("--commit-size=1KiB", until="copying")
+    eventually(lambda: rig.cursor()["rows_copied"] > 30)
+    kill(follower)
+    rig.sql("update items set title = title || '!' where number <= 5")
+    assert rig.cursor()["state"] == "copying"
+    rig.follow()
+    assert texts(rig) == sorted(title for (title,) in rig.sql("select title from items"))
+    assert rig.copy_name() == "items-pg1"
+
+
 def test_copy_starts_over_if_the_order_of_its_key_changes(rig):
     rig.sql("create table items (id text primary key, title text)")
     rig.sql("insert into items select (array['a', 'B'])[1 + n % 2] || n, n from generate_series(1, 1500) n")

@@ -340,7 +340,7 @@ impl ColumnMap {
     fn has_builtin_operators(&self) -> bool {
         self.key_columns()
             .iter()
-            .all(|column| column.operator_schema.is_none())
+            .all(|column| column.operator_schema.is_none() && column.comparison_type.is_none())
     }
 
     /// The condition that the first columns of the key equal `parts`, but for the last of those, which is compared by `operator`.
@@ -351,8 +351,10 @@ impl ColumnMap {
                 .zip(parts)
                 .enumerate()
                 .map(|(place, (column, part))| {
+                    let cast = (column.comparison_type.as_ref())
+                        .map_or_else(String::new, |name| format!("::{name}"));
                     format!(
-                        "{} OPERATOR({}.{}) {}",
+                        "{}{cast} OPERATOR({}.{}) {}{cast}",
                         quote_name(&column.name),
                         quote_name(column.operator_schema.as_deref().unwrap_or("pg_catalog")),
                         if place + 1 == parts.len() {

@@ -30,7 +30,7 @@ mod verify;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::try_join_all;
@@ -67,6 +67,8 @@ struct Follower<'a> {
     limit: Limit,
     /// From then on the database keeps WAL for it, so no error ends the command.
     has_started: AtomicBool,
+    /// The table with the schema in which it was first found, so that no later table of that name takes its place.
+    qualified_table: OnceLock<String>,
     /// The notes that were printed.
     notes: Mutex<BTreeSet<String>>,
     /// The encoding of the database, as it was last read.
@@ -95,7 +97,11 @@ impl Follower<'_> {
     }
 
     async fn connect(&self) -> Result<Database<'_>> {
-        Database::open(self.address, self.plan.table, &self.plan.slot).await
+        let table = (self.qualified_table.get()).map_or(self.plan.table, String::as_str);
+        let database = Database::open(self.address, table, &self.plan.slot).await?;
+        self.qualified_table
+            .get_or_init(|| database.table_name.clone());
+        Ok(database)
     }
 
     fn temporary_slot(&self) -> String {
@@ -144,6 +150,11 @@ impl Follower<'_> {
         {
             eprintln!(
                 "warning: while no follower runs, its slot keeps WAL until the disk is full: set `max_slot_wal_keep_size`, or end it with --stop"
+            );
+        }
+        if database.takes_any_standby().await? {
+            self.say_once(
+                "warning: `synchronous_standby_names` has `*`, so PostgreSQL may take the follower for its synchronous standby, and commits then wait for it: list the standbys by name".to_owned(),
             );
         }
         Ok(())
@@ -245,6 +256,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result<()> {
                 metrics,
                 limit: Limit::new(commit_bytes),
                 has_started: AtomicBool::new(false),
+                qualified_table: OnceLock::new(),
                 notes: Mutex::new(BTreeSet::new()),
                 charset: Mutex::new(None),
             },

@@ -94,7 +94,7 @@ pub(in crate::cli::follow) struct Database<'a> {
     pub(in crate::cli::follow) address: &'a Address,
     pub(in crate::cli::follow) connection: Connection,
     /// The table as the user has named it, with the schema in which it was found.
-    table_name: String,
+    pub(in crate::cli::follow) table_name: String,
     /// The name of the slot and of the publication.
     pub(in crate::cli::follow) slot: &'a str,
     pub(in crate::cli::follow) backend: Backend,
@@ -204,6 +204,7 @@ impl<'a> Database<'a> {
                 .iter()
                 .filter(|slot| setup.slots.iter().all(|name| name != *slot))
                 .count();
+        let closed_schemas = self.closed_schemas(columns).await?;
         let steps = [
             (
                 setup.wal_level != "logical",
@@ -225,6 +226,10 @@ impl<'a> Database<'a> {
             (
                 columns.iter().any(|column| !column.is_readable),
                 format!("GRANT SELECT ON {} TO {user};", table.name),
+            ),
+            (
+                !closed_schemas.is_empty(),
+                format!("GRANT USAGE ON SCHEMA {closed_schemas} TO {user};"),
             ),
             (
                 table.has_row_security,
@@ -253,6 +258,25 @@ impl<'a> Database<'a> {
             )));
         }
         Ok(setup.keeps_all_wal)
+    }
+
+    /// Lists the schemas of the key's operators that the role may not use. Only a resumed copy or a lookup would notice.
+    async fn closed_schemas(&mut self, columns: &[Column]) -> Result<String> {
+        let mut closed_schemas = Vec::new();
+        for schema in columns.iter().flat_map(|column| &column.operator_schema) {
+            let name = quote_text(schema);
+            let sql = format!("SELECT to_json(has_schema_privilege({name}, 'USAGE'))");
+            if !self.ask::<bool>(&sql).await? {
+                closed_schemas.push(quote_name(schema));
+            }
+        }
+        Ok(closed_schemas.join(", "))
+    }
+
+    /// Whether any replication connection may become a synchronous standby.
+    pub(in crate::cli::follow) async fn takes_any_standby(&mut self) -> Result<bool> {
+        self.ask("SELECT to_json(strpos(current_setting('synchronous_standby_names'), '*') > 0)")
+            .await
     }
 
     pub(in crate::cli::follow) async fn has_free_slot(&mut self) -> Result<bool> {

@@ -24,6 +24,8 @@ pub(in crate::cli::follow) struct Column {
     pub(in crate::cli::follow) definition: Option<String>,
     /// For a column of the key, the schema of its comparison operators, unless that is `pg_catalog`.
     pub(in crate::cli::follow) operator_schema: Option<String>,
+    /// The type in which its values are compared, where PostgreSQL infers none: a composite type, or an enum beneath a domain.
+    pub(in crate::cli::follow) comparison_type: Option<String>,
     /// The id of its collation, or 0.
     pub(in crate::cli::follow) collation: u32,
     /// The transaction that last altered it.

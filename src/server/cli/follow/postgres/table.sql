@@ -117,6 +117,10 @@ SELECT json_build_object(
         JOIN pg_namespace n ON n.oid = operator.oprnamespace AND n.nspname <> 'pg_catalog'
         WHERE a.attnum = ANY (key.numbers)
       ),
+      'comparison_type', (
+        SELECT format_type(oid, NULL) FROM pg_type
+        WHERE oid = b.type AND NOT b.is_array AND (typtype = 'c' OR typtype = 'e' AND oid <> a.atttypid)
+      ),
       'collation', a.attcollation::int8,
       'version', a.xmin::text,
       'is_generated', a.attgenerated <> '',
