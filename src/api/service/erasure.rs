@@ -34,7 +34,7 @@ impl Tenant {
             let (caller, progress) = (self.caller().clone(), Arc::<ErasureProgress>::default());
             request.author = self.author();
             request.alias = self.alias().cloned();
-            request.reports_locations = caller.principal().is_operator();
+            request.is_by_operator = caller.principal().is_operator();
             request.reach = caller.clone().into_reach();
             let work_progress = Arc::clone(&progress);
             let operation = self.begin(|engine, name| async move {

@@ -125,6 +125,68 @@ async fn version_that_escapes_the_filter_is_named_in_the_heirs_of_its_removed_na
 }
 
 #[tokio::test]
+async fn erasure_by_id_passes_a_suspicion_on_to_the_holders_that_it_leaves() {
+    let story = Story::new();
+    story.put("s", 1, "ann").await;
+    story.branch("b", "s").await;
+    story.put("b", 1, "Ann").await;
+    story.erase("s", of_ann(ALL_OPTIONS)).await;
+    story.branch("leaf", "b").await;
+    story.back_up("b").await;
+    story.erase("b", of_first_id(&[])).await;
+    let remaining = ["backup b/bak?", "branch leaf?", "snapshot leaf/merge-base?"];
+    assert_receipt(
+        &story.erase("s", of_ann(ALL_OPTIONS)).await,
+        &[],
+        &remaining,
+    );
+}
+
+#[tokio::test]
+async fn no_file_stays_that_a_deleted_namesake_has_borrowed_from_a_purged_source() {
+    let story = Story::new();
+    story.put("source", 1, "ann").await;
+    story.branch("s", "source").await;
+    story.purge("source").await;
+    story.delete("s").await;
+    let borrowed = story.0.keys(".parquet").await;
+    story.put("s", 1, "ann").await;
+    let receipt = story.erase("s", of_ann(ALL_OPTIONS)).await;
+    assert_receipt(&receipt, &["deleted_namespace s"], &[]);
+    assert!(story.0.keys(&borrowed[0]).await.is_empty());
+}
+
+#[tokio::test]
+async fn backup_from_another_bucket_is_dropped_only_where_it_was_restored() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let url = folder.path().display().to_string();
+    let new_bucket = || {
+        Story(Rig::with(|options| {
+            options.remote.allowed_urls = vec![url.clone()]
+        }))
+    };
+    let mut request = of_ann(ALL_OPTIONS);
+    request["destination_url"] = json!(url);
+    let lost = new_bucket();
+    lost.put("s", 1, "ann").await;
+    let backup = json!({"name": "bak", "destination_url": url});
+    lost.post("s", "backups", backup).await;
+
+    let recovered = Story(new_bucket().0.another());
+    let restore = json!({"destination_url": url});
+    recovered.post("s", "backups/bak/restore", restore).await;
+    let receipt = recovered.erase("s", of_ann(ALL_OPTIONS)).await;
+    assert_receipt(&receipt, &[], &["backup s/bak"]);
+
+    // Other random numbers, and so other incarnations.
+    let unrelated = Story(new_bucket().0.another().another());
+    unrelated.put("s", 1, "ann").await;
+    let receipt = unrelated.erase("s", request.clone()).await;
+    assert_receipt(&receipt, &[], &["backup s/bak"]);
+    assert_receipt(&recovered.erase("s", request).await, &["backup s/bak"], &[]);
+}
+
+#[tokio::test]
 async fn restore_under_its_own_name_stays_in_the_lineage() {
     for (restored, other) in [("b", "s"), ("s", "b")] {
         for erased_in in ["s", "b"] {

@@ -65,6 +65,19 @@ async fn erasure_in_a_source_spares_the_new_owner_of_the_name_of_its_branch() {
 }
 
 #[tokio::test]
+async fn purged_stranger_in_the_name_of_a_purged_branch_is_not_listed() {
+    let story = Story::new();
+    story.put("s", 1, "ann").await;
+    story.branch("b", "s").await;
+    story.purge("b").await;
+    story.put("b", 1, "bob").await;
+    story.back_up("b").await;
+    story.branch("leaf", "b").await;
+    story.purge("b").await;
+    assert_receipt(&story.erase("s", of_first_id(&[])).await, &[], &[]);
+}
+
+#[tokio::test]
 async fn backup_of_an_earlier_namespace_goes_only_with_both_options_and_a_match() {
     let backup: &[&str] = &["backup s/bak"];
     for (request, dropped, remaining) in [

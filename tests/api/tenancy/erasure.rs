@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use elacsym::store::Bucket;
 use serde_json::{Value, json};
 
-use super::{KEYS, OPERATOR, Server, all_rows, request_as, slow_rig, upsert};
+use super::{KEYS, OPERATOR, Server, TENANTS, all_rows, request_as, slow_rig, upsert};
 use crate::rig::{Rig, assert_includes, ids};
 use crate::stall::Stall;
 
@@ -346,6 +346,37 @@ async fn key_erases_and_learns_only_within_its_scope_and_the_audit_log_names_no_
     ]);
     assert_includes(&audit["entries"], entries);
     assert!(!audit.to_string().contains("987654"), "{audit}");
+}
+
+#[tokio::test]
+async fn backups_of_a_deleted_tenant_are_known_to_an_operator_alone() {
+    let server = Server::new().await.with_holders().await;
+    let request = json!({"ids": [1], "erase_branches": true, "drop_snapshots": true, "drop_backups": true, "drop_deleted_namespaces": true});
+    server
+        .admin("POST", "/v1/namespaces/draft/backups", json!({"name": "b"}))
+        .await;
+    server
+        .admin("DELETE", &format!("{TENANTS}/draft"), Value::Null)
+        .await;
+    let eraser = server.scoped("eraser", "erase", &["t", "draft"]).await;
+    let receipt = server.call(&eraser, "POST", ERASE, request.clone()).await;
+    assert!(!receipt.text.contains("draft"), "{}", receipt.text);
+    assert_eq!(receipt.ok()["hidden_namespaces"], 1);
+
+    server
+        .admin("POST", "/v2/namespaces/draft", upsert([1]))
+        .await;
+    let path = "/v1/namespaces/draft/erase";
+    let receipt = server.call(&eraser, "POST", path, request.clone()).await;
+    assert_includes(
+        &receipt.ok(),
+        json!({"dropped": [], "remaining": [], "hidden_namespaces": 0}),
+    );
+    let receipt = server.admin("POST", path, request).await;
+    assert_eq!(receipt["dropped"], json!([]));
+    let backup = json!({"kind": "backup", "namespace": "draft", "name": "b", "rows": 1});
+    let remaining = receipt["remaining"].as_array().expect("a list");
+    assert!(remaining.contains(&backup), "{receipt}");
 }
 
 #[tokio::test]

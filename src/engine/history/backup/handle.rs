@@ -249,6 +249,10 @@ impl Backups {
             if !self.includes_erased {
                 repository.check_unerased(backup, &record).await?;
             }
+            if target == *name {
+                // After the loss of a bucket, nothing else tells where the backups are.
+                repository.record_location().await?;
+            }
             let catalog = Arc::clone(&self.catalog);
             match existing_target {
                 Ok(Some(namespace)) => {

@@ -47,8 +47,10 @@ impl Account<'_> {
     ) -> Result<()> {
         let (shared, is_dry_run) = (&self.catalog.shared, self.request.dry_run);
         let mut hidden_names = BTreeSet::new();
+        let mut ended_keys = self.ended_suspicions();
+        let passes_suspicions_on = !ended_keys.is_empty();
         for finding in findings {
-            let reach = (self.request.reach.0)(&finding.holder.namespace);
+            let reach = self.reach_of(&finding);
             if reach == Reach::Hidden {
                 // Also if it is clean, or the count would tell whether a filter matches there.
                 hidden_names.insert(finding.holder.namespace.clone());
@@ -57,16 +59,19 @@ impl Account<'_> {
                 continue;
             }
             if reach == Reach::Erase && self.drop_holder(&finding).await? {
-                if !is_dry_run {
-                    for key in suspicion_keys(&finding) {
-                        shared.bucket.delete(&key).await?;
-                    }
+                if finding.needs_ids {
+                    ended_keys.extend(suspicion_keys(&finding));
                 }
                 report.dropped.push(finding.holder);
                 continue;
             }
             if !is_dry_run {
-                record_suspicions(shared, &finding).await?;
+                // A holder may have got the document from a namespace that this request clears of suspicion.
+                if finding.needs_ids || passes_suspicions_on && finding.holder.rows != Some(0) {
+                    record_suspicions(shared, &finding).await?;
+                    let kept_keys = suspicion_keys(&finding);
+                    ended_keys.retain(|key| !kept_keys.contains(key));
+                }
                 self.guard_restore(&finding, reach).await?;
             }
             if reach != Reach::Hidden {
@@ -76,9 +81,25 @@ impl Account<'_> {
         report.n_hidden = hidden_names.len() as u64;
         if !is_dry_run {
             self.sweep_backups(report).await?;
-            self.clear_suspicions().await?;
+            for key in ended_keys {
+                shared.bucket.delete(&key).await?;
+            }
         }
         Ok(())
+    }
+
+    /// The rights of the request in a holder. The next tenant of a name has none in what an operator has deleted.
+    fn reach_of(&self, finding: &Finding) -> Reach {
+        let origin = match &finding.handle {
+            Handle::Backup { backup, .. } => Some(backup.namespace),
+            Handle::DeletedNamespace(namespace, _) => Some(namespace.id()),
+            Handle::Fixed | Handle::Snapshot(_) => None,
+        };
+        let is_retired = origin.is_some_and(|origin| self.family.retired.contains(&origin));
+        if is_retired && !self.request.is_by_operator {
+            return Reach::Hidden;
+        }
+        (self.request.reach.0)(&finding.holder.namespace)
     }
 
     /// Drops a holder if an option names it, unless this is a dry run. Returns whether it is gone, or would be.
@@ -143,7 +164,7 @@ impl Account<'_> {
         let is_reached = match kinship {
             Kinship::Lineage => reaches_relatives,
             Kinship::Namesake => true,
-            Kinship::HeirOfNamesake | Kinship::Possible => false,
+            Kinship::Bystander | Kinship::Possible => false,
         };
         if is_reached && reach == Reach::Erase && !self.family.is_live(backup.namespace) {
             repository.mark_outdated(backup, *is_chosen).await?;
@@ -187,20 +208,18 @@ impl Account<'_> {
         Ok(())
     }
 
-    /// Ends the suspicions on the documents of the namespaces in which a request has erased by id.
-    async fn clear_suspicions(&self) -> Result<()> {
+    /// The keys of the suspicions on the documents of the namespaces in which this request erases by id.
+    fn ended_suspicions(&self) -> Vec<String> {
         if !is_by_id(&self.request.filter) {
-            return Ok(());
+            return Vec::new();
         }
+        let mut suspicions = Vec::new();
         for id in self.erased.keys() {
-            let mut suspicions = self.family.suspicions_on_documents(*id);
+            suspicions.extend(self.family.suspicions_on_documents(*id));
             suspicions.extend(self.family.inherited_suspicions(*id));
-            for (name, suspicion) in suspicions {
-                let key = ErasureMarker::Suspicion(suspicion).key(name);
-                self.catalog.shared.bucket.delete(&key).await?;
-            }
         }
-        Ok(())
+        let key_of = |(name, suspicion)| ErasureMarker::Suspicion(suspicion).key(name);
+        suspicions.into_iter().map(key_of).collect()
     }
 }
 

@@ -32,8 +32,8 @@ pub(super) enum Kinship {
     Lineage,
     /// The incarnation had the name of the request before. Only `drops_deleted_namespaces` reaches it.
     Namesake,
-    /// The incarnation descends from a namesake, and is never changed.
-    HeirOfNamesake,
+    /// The incarnation descends from a namesake, or had the name for another tenant or in another bucket. It is never changed.
+    Bystander,
     /// The incarnation may belong to the lineage, and is never changed.
     Possible,
 }
@@ -57,6 +57,10 @@ pub(super) enum Presence {
 /// The namespaces that may have the documents of a request.
 pub(super) struct Family {
     own_id: NamespaceId,
+    /// The incarnations of tenants that an operator has deleted.
+    pub(super) retired: BTreeSet<NamespaceId>,
+    /// The strangers that are reaped but for the files that a namesake has borrowed, branches before their sources.
+    pub(super) reaped_lenders: Vec<Arc<Namespace>>,
     pub(super) lineage: Lineage,
     pub(super) members: BTreeMap<NamespaceId, Member>,
     /// The members that have files, branches before their sources.
@@ -109,12 +113,16 @@ impl Family {
         census.visit_names(names.cloned().collect()).await?;
         census.visit(dropped.iter().copied().collect()).await?;
         census.add_restores(&markers).await?;
-        let members = census.members(namespace.id(), &own_names, &markers).await?;
+        let members = census
+            .members(namespace.id(), request, &own_names, &markers)
+            .await?;
         let mut present = vec![(namespace.id(), Presence::Open(Arc::clone(namespace)))];
         let others = (members.iter()).filter(|(id, _)| **id != namespace.id());
         let mut live_ids = BTreeSet::new();
+        let mut retired = BTreeSet::new();
         for name in BTreeSet::from_iter(members.values().map(|member| &member.name)) {
             live_ids.extend(bound_id(catalog, name).await?);
+            retired.extend(catalog.retired_incarnations(name).await?);
         }
         // A deletion writes its marker before it frees the name.
         dropped.extend(catalog.dropped_ids().await?);
@@ -133,6 +141,8 @@ impl Family {
         present.sort_by_key(|(id, _)| std::cmp::Reverse(census.lineage.depth(*id)));
         Ok(Self {
             own_id: namespace.id(),
+            retired,
+            reaped_lenders: census.reaped_lenders(&members, &dropped).await?,
             lineage: census.lineage,
             members,
             present,
@@ -157,8 +167,10 @@ impl Family {
         if let Some(member) = self.members.get(&id) {
             return Some(member.kinship);
         }
-        let retired = self.own_names.get(name)?;
-        retired.is_empty().then_some(Kinship::Namesake)
+        self.own_names
+            .get(name)?
+            .is_empty()
+            .then_some(Kinship::Bystander)
     }
 
     /// The names under which members may have backups: the namespace's own, then those of members with files, then the others.
@@ -332,6 +344,7 @@ impl<'a> Census<'a> {
     async fn members(
         &mut self,
         own_id: NamespaceId,
+        request: &Erase,
         own_names: &BTreeMap<NamespaceName, BTreeSet<NamespaceId>>,
         markers: &BTreeMap<NamespaceName, Vec<ErasureMarker>>,
     ) -> Result<BTreeMap<NamespaceId, Member>> {
@@ -342,13 +355,16 @@ impl<'a> Census<'a> {
         let namesakes = (self.names.iter()).filter(|(id, name)| is_namesake(id, name));
         let namesakes: Vec<NamespaceId> = namesakes.map(|(id, _)| *id).collect();
         let heirs = (namesakes.iter()).flat_map(|id| self.lineage.descendants(*id));
-        let heirs: Vec<NamespaceId> = heirs.collect();
+        let mut bystanders: Vec<NamespaceId> = heirs.collect();
+        if request.is_by_operator {
+            bystanders.extend(own_names.values().flatten());
+        }
         let possible = self.possible_relatives(&relatives, markers).await?;
         let mut kinships = BTreeMap::new();
         for (ids, kinship) in [
             (Vec::from_iter(relatives), Kinship::Lineage),
             (namesakes, Kinship::Namesake),
-            (heirs, Kinship::HeirOfNamesake),
+            (bystanders, Kinship::Bystander),
             (possible, Kinship::Possible),
         ] {
             for id in ids {
@@ -368,6 +384,29 @@ impl<'a> Census<'a> {
             Some((id, Member { name, kinship }))
         };
         Ok(kinships.into_iter().filter_map(member).collect())
+    }
+
+    /// Opens the reaped ancestors of the namesakes, whose last files go once no namesake borrows them.
+    async fn reaped_lenders(
+        &self,
+        members: &BTreeMap<NamespaceId, Member>,
+        dropped: &BTreeSet<NamespaceId>,
+    ) -> Result<Vec<Arc<Namespace>>> {
+        let namesakes = (members.iter()).filter(|(_, member)| member.kinship == Kinship::Namesake);
+        let ancestors = namesakes.flat_map(|(id, _)| self.lineage.ancestors(*id));
+        let mut lenders = Vec::new();
+        for id in ancestors.collect::<BTreeSet<_>>() {
+            let is_readable_stranger = !members.contains_key(&id) && !self.locked.contains(&id);
+            if let Some(name) = self.names.get(&id)
+                && is_readable_stranger
+                && dropped.contains(&id)
+            {
+                lenders.push(self.catalog.open_incarnation(name, id, 0).await?);
+            }
+        }
+        lenders.retain(|lender| lender.view().state.life == Lifecycle::Reaped);
+        lenders.sort_by_key(|lender| std::cmp::Reverse(self.lineage.depth(lender.id())));
+        Ok(lenders)
     }
 
     /// Finds the lineages that a restore may have linked to `relatives`: one that was interrupted, or one that an earlier release made.
@@ -416,7 +455,11 @@ impl<'a> Census<'a> {
         }
         match self.catalog.open_incarnation(name, id, 0).await {
             Err(error) if error.code() == Code::EncryptionKeyUnavailable => Ok(true),
-            namespace => Ok(namespace?.view().state.reset_at.is_some()),
+            namespace => {
+                let state = Arc::clone(&namespace?.view().state);
+                // Reaping resets a state too.
+                Ok(state.reset_at.is_some() && state.life != Lifecycle::Reaped)
+            }
         }
     }
 }

@@ -134,7 +134,9 @@ pub(crate) async fn erase(
         // Before the deletion, after which a repetition of a request that has failed would not know the ids.
         let survey = Survey::new(&catalog.shared, request, &family, &run.ids);
         for finding in survey.run().await? {
-            account::record_suspicions(&catalog.shared, &finding).await?;
+            if finding.needs_ids {
+                account::record_suspicions(&catalog.shared, &finding).await?;
+            }
         }
     }
     if !request.dry_run {
@@ -274,6 +276,9 @@ impl ErasureRun<'_> {
                 self.catalog.erase_dropped(namespace).await?;
             }
             self.progress.advance();
+        }
+        for lender in &family.reaped_lenders {
+            self.catalog.erase_dropped(lender).await?;
         }
         let works = (self.report.namespaces.iter_mut()).map(|erased| &mut erased.rewritten);
         let relatives = family.namespaces();

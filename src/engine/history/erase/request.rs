@@ -52,8 +52,8 @@ pub struct Erase {
     pub backup_url: Option<String>,
     /// The alias by which the request has named the namespace. Earlier namespaces of that name count as those of its own.
     pub alias: Option<NamespaceName>,
-    /// Whether the report may tell the URLs of other buckets with backups.
-    pub reports_locations: bool,
+    /// Whether the request may learn the URLs of other buckets, and reach the backups of tenants that an operator has deleted.
+    pub is_by_operator: bool,
     /// The name of the API key that asks for it.
     pub author: Option<Arc<str>>,
     /// The rights of that key.
@@ -72,7 +72,7 @@ impl Erase {
             drops_deleted_namespaces: false,
             backup_url: None,
             alias: None,
-            reports_locations: true,
+            is_by_operator: true,
             author: None,
             reach: ReachOf::default(),
         }

@@ -27,7 +27,9 @@ pub(super) struct Finding {
     pub(super) handle: Handle,
     /// Whether the holder is known not to have the documents.
     pub(super) is_clean: bool,
-    /// The markers that later requests need, because the filter alone would not lead them to this holder.
+    /// Whether the filter alone would not lead a later request to this holder.
+    pub(super) needs_ids: bool,
+    /// The markers that would.
     pub(super) suspicions: Vec<Suspicion>,
 }
 
@@ -92,11 +94,8 @@ impl Evidence {
             },
             handle,
             is_clean: self.rows == Some(0),
-            suspicions: if self.needs_ids {
-                suspicions
-            } else {
-                Vec::new()
-            },
+            needs_ids: self.needs_ids,
+            suspicions,
         }
     }
 }
@@ -154,6 +153,7 @@ impl<'a> Survey<'a> {
             },
             handle: Handle::Fixed,
             is_clean: false,
+            needs_ids: false,
             suspicions: Vec::new(),
         };
         let locked = Some(Doubt::KeyUnavailable);
@@ -170,11 +170,13 @@ impl<'a> Survey<'a> {
                     let mut finding = unsearched(HolderKind::DeletedNamespace, None);
                     finding.handle =
                         Handle::DeletedNamespace(Arc::clone(namespace), member.kinship);
+                    finding.suspicions = vec![Suspicion::new(id, view.seq, Suspect::Namespace)];
                     // An undelete could bring back a version that the filter misses.
                     if self.has_ids_for(member.kinship) {
                         let parts = self.search_namespace(namespace, view, member.kinship);
-                        let parts = parts.await?.into_iter();
+                        let parts = parts.await?.into_iter().filter(|part| part.needs_ids);
                         finding.suspicions = parts.flat_map(|part| part.suspicions).collect();
+                        finding.needs_ids = true;
                     }
                     vec![finding]
                 }
@@ -383,7 +385,9 @@ impl<'a> Survey<'a> {
             }
             rows => Evidence {
                 rows,
-                ..Evidence::default()
+                doubt: (has_matches && kinship == Kinship::Possible)
+                    .then_some(Doubt::UnknownLineage),
+                needs_ids: false,
             },
         })
     }
@@ -488,7 +492,7 @@ impl<'a> Survey<'a> {
         label: Option<&String>,
         location: &BackupLocation,
     ) -> Holder {
-        let is_told = self.request.reports_locations && !location.is_chosen;
+        let is_told = self.request.is_by_operator && !location.is_chosen;
         Holder {
             location: is_told.then(|| location.url.clone()),
             ..Holder::new(HolderKind::Backup, name, label)
