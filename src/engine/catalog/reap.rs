@@ -209,6 +209,9 @@ impl Catalog {
         }
         if state.erasure.is_some() {
             delete_hint(shared, &name, id).await?;
+            for folder in [path::all_of(id), path::name_prefix(&name)] {
+                shared.bucket.remove_abandoned_writes(&folder).await?;
+            }
         }
         if shared.options.erasure_deadline.is_some() {
             erase_slots(shared, id).await?;

@@ -229,6 +229,16 @@ impl Bucket for LocalBucket {
             .await
     }
 
+    async fn remove_abandoned_writes(&self, folder: &str) -> Result<(), StoreError> {
+        key::check("sweep", folder.trim_end_matches('/'))?;
+        let name = folder.to_owned();
+        let remove = move |disk: &Disk| {
+            sweep::remove_abandoned(&disk.root.join(&name))
+                .map_err(|error| to_store_error("sweep", &name, &error))
+        };
+        self.run("sweep", folder, remove).await
+    }
+
     async fn evict_hint(&self, key: &str) {
         let name = key.to_owned();
         let _ = self
@@ -284,7 +294,7 @@ impl Disk {
             )))
         };
         let (path, folder) = self.locate(key);
-        let temp = self.write_temp(&folder, bytes).map_err(definite_error)?;
+        let (temp, _lock) = self.write_temp(&folder, bytes).map_err(definite_error)?;
         let link_failpoint = failpoint::reach(FailPoint::LinkLocalFile);
         let link_result = match link_failpoint.before_blocking() {
             Some(_) => Err(io::Error::other("failpoint l1")),
@@ -313,7 +323,7 @@ impl Disk {
 
     fn put(&self, key: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let (path, folder) = self.locate(key);
-        let temp = self
+        let (temp, _lock) = self
             .write_temp(&folder, bytes)
             .map_err(|error| to_store_error("put", key, &error))?;
         let rename_result = fs::rename(&temp, &path);
@@ -443,8 +453,8 @@ impl Disk {
         (path, folder)
     }
 
-    /// Writes and syncs a temporary file in a durable directory; leaves none behind on failure.
-    fn write_temp(&self, folder: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
+    /// Writes and syncs a temporary file in a durable directory; leaves none behind on failure. Returns the file with its lock.
+    fn write_temp(&self, folder: &Path, bytes: &[u8]) -> io::Result<(PathBuf, File)> {
         self.make_durable(folder)?;
         let (temp, mut file) = match self.open_temp(folder) {
             // The tree was removed externally, so the durable set is stale.
@@ -455,12 +465,13 @@ impl Disk {
             }
             opened => opened?,
         };
+        sweep::lock(&file);
         let write_result = file.write_all(bytes).and_then(|()| file.sync_all());
         if let Err(error) = write_result {
             let _ = fs::remove_file(&temp);
             return Err(error);
         }
-        Ok(temp)
+        Ok((temp, file))
     }
 
     /// The time by the file system's own clock, which may be another machine's.

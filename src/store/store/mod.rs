@@ -184,6 +184,13 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     fn inner(&self) -> Option<&dyn Bucket> {
         None
     }
+    /// Removes what the writes of dead processes have left below a folder, which no listing shows. Only a directory has such files.
+    async fn remove_abandoned_writes(&self, folder: &str) -> Result<(), StoreError> {
+        match self.inner() {
+            Some(inner) => inner.remove_abandoned_writes(folder).await,
+            None => Ok(()),
+        }
+    }
     /// Hints that the object will not be read again soon, so the backend may evict it from the page cache. Best effort.
     async fn evict_hint(&self, key: &str) {
         if let Some(inner) = self.inner() {

@@ -186,6 +186,37 @@ async fn backup_from_another_bucket_is_dropped_only_where_it_was_restored() {
     assert_receipt(&recovered.erase("s", request).await, &["backup s/bak"], &[]);
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn temporary_files_of_dead_writers_go_and_those_of_live_ones_stay() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let url = folder.path().display().to_string();
+    let bucket = open(&url, &Default::default()).await.expect("it opens");
+    let story = Story(Rig::on(bucket, |_| {}));
+    story.put("s", 1, "ann").await;
+    story.branch("b", "s").await;
+    story.back_up("s").await;
+    story.delete("b").await;
+    let mut places = story.0.keys("/genesis").await;
+    for part in ["/wal/", "/files/", "/~hint"] {
+        places.extend(story.0.keys(part).await.pop());
+    }
+    let beside = |key: &String, name| folder.path().join(key).with_file_name(name);
+    for key in &places {
+        std::fs::write(beside(key, "~tmp-dead"), "ann").expect("a file");
+    }
+    let running = beside(&places[0], "~tmp-live");
+    std::fs::write(&running, "bob").expect("a file");
+    let writer = std::fs::File::open(&running).expect("a file");
+    writer.try_lock().expect("a lock");
+    let receipt = story.erase("s", of_ann(ALL_OPTIONS)).await;
+    assert_receipt(&receipt, &["backup s/bak", "deleted_namespace b"], &[]);
+    for key in &places {
+        assert!(!beside(key, "~tmp-dead").exists(), "{key}");
+    }
+    assert!(running.exists());
+}
+
 #[tokio::test]
 async fn restore_under_its_own_name_stays_in_the_lineage() {
     for (restored, other) in [("b", "s"), ("s", "b")] {

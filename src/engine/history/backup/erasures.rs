@@ -147,6 +147,14 @@ impl Repository {
         Ok(())
     }
 
+    /// Deletes the files that no backup needs, also the unfinished ones of a server that has died. Errors: as `sweep`.
+    pub(crate) async fn remove_leftovers(&self) -> Result<()> {
+        for folder in [self.keys.manifests(), self.keys.files()] {
+            self.bucket.remove_abandoned_writes(&folder).await?;
+        }
+        self.sweep().await
+    }
+
     /// Like `delete`, but the manifest goes first: one without its record would keep the files for a week. Errors: as `delete`.
     pub(crate) async fn erase(&self, name: &str) -> Result<()> {
         if let Some(backup) = self.read_record(name).await? {

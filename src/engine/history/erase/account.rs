@@ -185,7 +185,7 @@ impl Account<'_> {
                     continue;
                 };
                 let repository = repository.sibling(name);
-                let doubt = match repository.sweep().await {
+                let doubt = match repository.remove_leftovers().await {
                     Ok(()) => {
                         repository.learn_location(markers).await?;
                         continue;

@@ -41,6 +41,12 @@ pub(crate) async fn cut_history(
         crate::maintain::delete_blocks_below(shared, namespace.id(), round.next_block).await?;
     }
     renew_copies(namespace, round).await?;
+    for folder in [
+        path::all_of(namespace.id()),
+        path::name_prefix(&namespace.name),
+    ] {
+        shared.bucket.remove_abandoned_writes(&folder).await?;
+    }
     loop {
         let report = collect(namespace, false).await?;
         rewritten.deleted_files += report.objects;

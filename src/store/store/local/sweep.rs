@@ -1,6 +1,7 @@
 //! Removes temporary files left by crashes.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -11,6 +12,52 @@ use super::super::key;
 pub(super) const STALE_AGE: Duration = Duration::from_secs(60 * 60);
 /// Maximum directory entries visited per sweep.
 pub(super) const ENTRIES_MAX: u64 = 10_000_000;
+
+/// Locks a temporary file before its first byte is written, and returns whether that has succeeded. The lock ends with its process.
+///
+/// Not on Windows, where it would keep readers from the finished object.
+pub(super) fn lock(file: &File) -> bool {
+    cfg!(unix) && file.try_lock().is_ok()
+}
+
+/// Removes the temporary files below a directory whose writers have died, however young. Without locks it removes none.
+pub(super) fn remove_abandoned(dir: &Path) -> io::Result<()> {
+    let remove = || {
+        for entry in fs::read_dir(dir)? {
+            let entry = entry?;
+            let name = entry.file_name();
+            let is_unfinished =
+                (name.to_str()).is_some_and(|name| name.starts_with(key::TEMP_PREFIX));
+            let Ok(kind) = entry.file_type() else {
+                continue;
+            };
+            if kind.is_dir() {
+                remove_abandoned(&entry.path())?;
+            } else if kind.is_file() && is_unfinished {
+                unless_gone(remove_if_unlocked(&entry.path()))?;
+            }
+        }
+        Ok(())
+    };
+    unless_gone(remove())
+}
+
+fn remove_if_unlocked(path: &Path) -> io::Result<()> {
+    // A lock over NFS needs a file that is open for writing.
+    let file = File::options().write(true).open(path)?;
+    // The writer of an empty file may not have its lock yet.
+    if file.metadata()?.len() > 0 && lock(&file) {
+        fs::remove_file(path)?;
+    }
+    Ok(())
+}
+
+fn unless_gone(outcome: io::Result<()>) -> io::Result<()> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        outcome => outcome,
+    }
+}
 
 /// Statistics of a sweep.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
