@@ -38,7 +38,7 @@ def test_generated_column_in_the_replica_identity_stops_no_statement(rig):
     if rig.postgres.version < 18:
         assert "only from version 18" in rig.run("--columns=slug", status=2)
         return
-    assert "`slug`: name it in --columns" in follower.log.read_text()
+    assert "`slug`: to follow it, list it in --columns" in follower.log.read_text()
     rig.follow("--columns=slug")
     rig.sql("update items set title = 'D'")
     assert rig.documents() == {1: {"slug": "d"}}

@@ -88,6 +88,15 @@ def test_copy_resumes_after_a_key_of_a_composite_type_or_of_a_domain_over_an_enu
     assert rig.copy_name() == "items-pg1"
 
 
+def test_rows_that_shared_a_key_while_it_was_dropped_are_all_found(rig):
+    rig.sql("create table items (id int primary key); alter table items replica identity full")
+    rig.sql("insert into items values (1), (2), (3)")
+    rig.follow()
+    rig.sql("""alter table items drop constraint items_pkey; update items set id = id + 1;
+        alter table items add primary key (id)""")
+    assert list(rig.documents()) == [2, 3, 4]
+
+
 def test_copy_starts_over_if_the_order_of_its_key_changes(rig):
     rig.sql("create table items (id text primary key, title text)")
     rig.sql("insert into items select (array['a', 'B'])[1 + n % 2] || n, n from generate_series(1, 1500) n")

@@ -33,6 +33,7 @@ pub(super) struct Shape {
     types: Option<String>,
     /// The collations of the key, in whose order a copy resumes.
     collations: Option<Vec<u32>>,
+    key_id: Option<u32>,
 }
 
 impl Shape {
@@ -46,6 +47,7 @@ impl Shape {
             revision: mapping.revision(),
             attachments: Some(table.attachments.clone()),
             types: Some(mapping.type_definitions()),
+            key_id: table.key_id,
             collations: Some(Vec::from_iter(
                 mapping.key_columns().iter().map(|column| column.collation),
             )),
@@ -79,6 +81,10 @@ impl Shape {
             (
                 self.collations.is_some() && self.collations != later.collations,
                 "the key has another collation",
+            ),
+            (
+                self.key_id.is_some() && self.key_id != later.key_id,
+                "the key was replaced, or the replica identity is no longer FULL",
             ),
             // Either alone changes no value: VACUUM FULL makes a new file, and SET DEFAULT alters a column.
             (

@@ -17,7 +17,7 @@ pub(super) fn omissions(plan: &Plan<'_>, table: &Table, mapping: &ColumnMap) -> 
     for column in &table.columns {
         if column.is_generated && plan.columns.is_empty() && !mapping.columns.contains(column) {
             let reason = if table.can_send(column) {
-                ": name it in --columns to follow it"
+                ": to follow it, list it in --columns with all other columns that you want"
             } else {
                 ", whose changes PostgreSQL does not send"
             };

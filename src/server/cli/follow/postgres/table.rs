@@ -51,6 +51,8 @@ pub(in crate::cli::follow) struct Table {
     pub(in crate::cli::follow) children: Vec<String>,
     /// The columns of the primary key, or else of the index that is the replica identity.
     pub(in crate::cli::follow) key: Vec<i16>,
+    /// The id of the key's constraint, if a replica identity is `FULL`. Rows may have shared a key between one constraint and the next.
+    pub(in crate::cli::follow) key_id: Option<u32>,
     is_key_primary: bool,
     is_key_deferrable: bool,
     /// The table or a partition, if its changes are not in the log.

@@ -71,6 +71,11 @@ SELECT json_build_object(
   'attachments', (SELECT md5(string_agg(attachment, ',' ORDER BY id)) FROM relatives WHERE is_followed),
   'children', ARRAY(SELECT DISTINCT name FROM relatives WHERE NOT is_followed AND relpersistence <> 't' ORDER BY name),
   'key', coalesce((SELECT to_json(numbers) FROM key), '[]'),
+  -- Under a full identity, statements go on while the key is dropped. A constraint outlasts a REINDEX CONCURRENTLY, and an index does not.
+  'key_id', (
+    SELECT coalesce((SELECT oid FROM pg_constraint WHERE conrelid = c.oid AND conindid = indexrelid AND contype = 'p'), indexrelid)::int8
+    FROM key WHERE EXISTS (SELECT FROM relatives WHERE is_followed AND relreplident = 'f')
+  ),
   'is_key_primary', coalesce((SELECT indisprimary FROM key), false),
   'is_key_deferrable', coalesce((SELECT NOT indimmediate FROM key), false),
   'unlogged_part', (SELECT min(name) FROM relatives WHERE is_followed AND relpersistence <> 'p' AND (relkind = 'r' OR id = c.oid)),
