@@ -31,9 +31,9 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 17] = [
+const VERSIONS: [&str; 18] = [
     "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13", "v14", "v15",
-    "v16", "v17",
+    "v16", "v17", "v18",
 ];
 
 /// The stores from `first` on.
@@ -475,6 +475,21 @@ fn golden_bucket_refuses_to_restore_what_was_erased() {
             let server = Server::on(&bucket, 120).await;
             let (_, answer) = server.send(&erased::restore()).await;
             assert_eq!(answer["type"], "erased_documents", "{version}");
+            server.finish().await;
+        });
+    }
+}
+
+#[test]
+fn golden_bucket_names_the_holders_that_an_erasure_has_marked() {
+    for version in versions_from("v18") {
+        let bucket = Folder::of(&Golden::read(version).objects);
+        block(async {
+            let server = Server::on(&bucket, 130).await;
+            let (_, receipt) = server.send(&erased::erasure_of_ann()).await;
+            let holders = receipt["remaining"].as_array().into_iter().flatten();
+            let marked = holders.filter(|holder| holder["name"] == "early");
+            assert_eq!(marked.count(), 2, "{version}: {receipt}");
             server.finish().await;
         });
     }
