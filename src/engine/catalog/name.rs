@@ -140,7 +140,12 @@ async fn check_birth_name(
     let genesis = path::genesis(id);
     let decode = |bytes: Bytes| record::decode::<Genesis>(&genesis, &bytes);
     let read_result = read_verified(&genesis, || bucket.get(&genesis), decode);
-    match read_result.await?.found() {
+    let birth = match read_result.await {
+        // The incarnation cannot be opened either, and a caller that only needs its id must not fail.
+        Err(error) if error.code() == Code::EncryptionKeyUnavailable => return Ok(()),
+        birth => birth?.found(),
+    };
+    match birth {
         Some(birth) if birth.name() != name.as_str() => {
             Err(corrupt(key, "name", name, birth.name()))
         }

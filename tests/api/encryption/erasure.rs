@@ -35,3 +35,22 @@ async fn earlier_namespace_under_a_revoked_key_is_unverified_with_its_backup_and
     let remaining = ["branch t-branch", "snapshot t-branch/merge-base"];
     assert_receipt(&receipt, &["backup t/b", "deleted_namespace t"], &remaining);
 }
+
+#[tokio::test]
+async fn revoked_namespace_in_a_reused_name_does_not_stop_the_erasures_of_others() {
+    let (rig, store) = rig();
+    rig.write(ann(Value::Null)).await;
+    // The hint of the name then outlives its incarnation.
+    rig.post("flush").await;
+    rig.write_to("branch", json!({"branch_from_namespace": "t"}))
+        .await;
+    rig.ok("DELETE", WRITE, Value::Null).await;
+    rig.write(ann(under("own-1"))).await;
+    rig.write_to("other", ann(Value::Null)).await;
+    store.revoked.lock().insert("own-1".to_owned());
+    for name in ["other", "branch"] {
+        let path = format!("/v1/namespaces/{name}/erase");
+        let receipt = rig.ok("POST", &path, of_ann(ALL_OPTIONS)).await;
+        assert_eq!(receipt["rows_erased"], 1, "{name}");
+    }
+}
