@@ -121,7 +121,8 @@ def test_follower_and_verify_keep_within_the_quotas_of_batches_and_results(rig):
     changed = dict(filters=["amount", "Eq", 1], aggregate_by={"n": ["Count"]})
     eventually(lambda: rig.query(**changed)["aggregations"]["n"] == 250)
     rig.run("--verify")
-    rig.server.post("/v2/namespaces/items", {"upsert_rows": [{"id": 999}], "deletes": [500]})
+    # The comparison may have used up the rate.
+    eventually(lambda: rig.server.post("/v2/namespaces/items", {"upsert_rows": [{"id": 999}], "deletes": [500]}))
     assert "found 2 differences" in rig.run("--verify", status=1)
 
 

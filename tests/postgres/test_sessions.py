@@ -35,9 +35,11 @@ def test_table_is_found_by_the_search_path_but_no_function_is(rig):
 def test_functions_of_indexes_and_event_triggers_keep_the_search_path_of_the_role(rig):
     rig.sql("""
         create function inner_fold(text) returns text language sql immutable as 'select lower($1)';
-        create function fold(text) returns text language sql immutable as 'select inner_fold($1)';
+        create function fold(text) returns text language sql immutable as 'select lower($1)';
         create table items (id varchar primary key, title text);
         create index on items (fold(title));
+        -- Only now, since from version 17 CREATE INDEX has no search path either.
+        create or replace function fold(text) returns text language sql immutable as 'select inner_fold($1)';
         insert into items values ('a', 'A');
         create table ddl_log (tag text);
         create function log_ddl() returns event_trigger language plpgsql as
