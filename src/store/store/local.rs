@@ -5,19 +5,20 @@
 //! durable before use. Another process may just have created one, so it counts as durable only once this process has
 //! synced its parent. Empty directories are removed if they will not be reused. A directory whose sync fails after a
 //! link is in doubt: reads in it fail until a sync succeeds, so that no create is confirmed by an entry that a power
-//! loss could still undo. `sweep` removes temporary files left by a crash after an hour. All operations except tiny
+//! loss could still undo. `sweep` removes temporary files left by a crash after an hour, and `remove_abandoned_writes` at once.
+//! All operations except tiny
 //! reads, and small ones that the page cache serves, run as one task on the blocking pool, so dropping the future does not
 //! interrupt them.
 
 use std::collections::HashSet;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::hash::{BuildHasher, Hasher};
-use std::io::{self, ErrorKind as IoKind, Read, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind as IoKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::atomic::AtomicU64;
+use std::time::UNIX_EPOCH;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -32,6 +33,7 @@ use crate::types::{Timestamp, limits};
 mod mounts;
 mod page_cache;
 mod sweep;
+mod temp;
 mod walk;
 
 pub use mounts::network_file_system;
@@ -45,8 +47,6 @@ const DURABLE_DIRS_MAX: usize = 65_536;
 const INLINE_READ_BYTES: u64 = 128;
 /// Largest single range that is copied from the page cache on the calling task, bytes.
 const PAGE_CACHE_READ_BYTES: u64 = 128 << 10;
-/// Maximum attempts to find an unused temporary name.
-const TEMP_TRIES_MAX: u32 = 1_000;
 
 /// A bucket in a local directory.
 #[derive(Debug)]
@@ -453,48 +453,6 @@ impl Disk {
         (path, folder)
     }
 
-    /// Writes and syncs a temporary file in a durable directory; leaves none behind on failure. Returns the file with its lock.
-    fn write_temp(&self, folder: &Path, bytes: &[u8]) -> io::Result<(PathBuf, File)> {
-        self.make_durable(folder)?;
-        let (temp, mut file) = match self.open_temp(folder) {
-            // The tree was removed externally, so the durable set is stale.
-            Err(error) if error.kind() == IoKind::NotFound => {
-                self.durable_dirs.lock().clear();
-                self.make_durable(folder)?;
-                self.open_temp(folder)?
-            }
-            opened => opened?,
-        };
-        sweep::lock(&file);
-        let write_result = file.write_all(bytes).and_then(|()| file.sync_all());
-        if let Err(error) = write_result {
-            let _ = fs::remove_file(&temp);
-            return Err(error);
-        }
-        Ok((temp, file))
-    }
-
-    /// The time by the file system's own clock, which may be another machine's.
-    fn now(&self) -> io::Result<SystemTime> {
-        let (temp, file) = self.open_temp(&self.root)?;
-        let now = file.metadata().and_then(|metadata| metadata.modified());
-        let _ = fs::remove_file(temp);
-        now
-    }
-
-    fn open_temp(&self, folder: &Path) -> io::Result<(PathBuf, File)> {
-        for _ in 0..TEMP_TRIES_MAX {
-            let n = self.n_temps.fetch_add(1, Ordering::Relaxed);
-            let temp = folder.join(format!("{}{:016x}-{n}", key::TEMP_PREFIX, self.tag));
-            match OpenOptions::new().write(true).create_new(true).open(&temp) {
-                Ok(file) => return Ok((temp, file)),
-                Err(error) if error.kind() == IoKind::AlreadyExists => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Err(io::Error::other("no free temporary name"))
-    }
-
     /// Creates a directory and its ancestors below the root, syncing each entry.
     fn make_durable(&self, folder: &Path) -> io::Result<()> {
         if folder == self.root || self.durable_dirs.lock().contains(folder) {
@@ -553,7 +511,7 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
 fn sync_dir(dir: &Path) -> io::Result<()> {
     use std::os::windows::fs::OpenOptionsExt;
     const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
-    let mut options = OpenOptions::new();
+    let mut options = File::options();
     options.write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS);
     options.open(dir)?.sync_all()
 }
