@@ -29,6 +29,9 @@ def assert_mirrors(message, reply):
         value = getattr(message, field.name)
         if field.has_presence and not message.HasField(field.name):
             assert reply.get(field.name) is None, field.name
+        elif not field.message_type and value == []:
+            # Protobuf cannot tell an empty list from an absent one.
+            assert reply.get(field.name, []) == [], field.name
         elif not field.message_type:
             assert value == reply.get(field.name, False if value is False else None), field.name
         elif field.has_presence:
