@@ -104,9 +104,12 @@ def test_copy_starts_over_if_the_order_of_its_key_changes(rig):
     eventually(lambda: rig.cursor()["rows_copied"] > 30)
     kill(follower)
     assert rig.cursor()["state"] == "copying"
-    rig.sql('alter table items alter id type text collate "und-x-icu"')
+    # A build without ICU has no other order, but another collation.
+    collation = "und-x-icu" if rig.sql("select from pg_collation where collname = 'und-x-icu'") else "ucs_basic"
+    rig.sql(f'alter table items alter id type text collate "{collation}"')
     rig.follow()
     assert texts(rig) == sorted(title for (title,) in rig.sql("select title from items"))
+    assert rig.copy_name() == "items-pg2"
 
 
 @pytest.mark.quick
