@@ -291,6 +291,13 @@ impl Run {
                     self.history.push(format!("  failed: {body}"));
                     None
                 }
+                // A store that refuses the probe of a key cannot be told from one that refuses the key.
+                Some(Response { status: 400, body })
+                    if is_disturbed && body.to_string().contains("refused put of `probe/") =>
+                {
+                    self.history.push(format!("  failed: {body}"));
+                    None
+                }
                 Some(Response { status, body }) => {
                     return Err(format!("expected 200, found {status} {body}"));
                 }

@@ -172,10 +172,14 @@ impl Model {
                     Some(target) => *target != path.name && self.is_free(target),
                     None => self.is_free(path.name) || is_open(path.name),
                 };
-                has_room
-                    && self
-                        .open_backup(path)
-                        .is_some_and(|backup| !backup.may_be_damaged)
+                // A namespace without a key takes no documents that have one.
+                let replaces_plain = target.is_none()
+                    && (self.open(path.name)).is_some_and(|namespace| !namespace.has_key);
+                let fits = |backup: &Backup| {
+                    let loses_key = replaces_plain && self.incarnations[backup.owner].has_key;
+                    !backup.may_be_damaged && !loses_key
+                };
+                has_room && self.open_backup(path).is_some_and(fits)
             }
             Step::Branch { source, target } | Step::Copy { source, target } => {
                 is_open(source) && self.is_free(target)
