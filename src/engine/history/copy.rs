@@ -151,7 +151,9 @@ async fn join_lineage(
     origin: NamespaceId,
     commit: impl Future<Output = Result<WalSeq>>,
 ) -> Result<WalSeq> {
-    let (shared, name, heir) = (&namespace.shared, &namespace.name, namespace.id());
+    let shared = &namespace.shared;
+    let name = &namespace.name;
+    let heir = namespace.id();
     let attempt = ErasureMarker::RestoreAttempt { heir, origin };
     put_marker(shared, name, attempt).await?;
     let seq = commit.await?;

@@ -237,10 +237,8 @@ impl Backups {
             validate_name("backup", backup)?;
             let repository = self.repository(name, url, Access::Read).await?;
             let (record, capture) = repository.open(backup).await?;
-            let (source, target) = (
-                Source::Backup(capture, name.clone()),
-                target.unwrap_or(name).clone(),
-            );
+            let source = Source::Backup(capture, name.clone());
+            let target = target.unwrap_or(name).clone();
             let existing_target = if target == *name {
                 self.catalog.open_live(name).await.map(Some)
             } else {

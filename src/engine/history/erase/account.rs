@@ -45,7 +45,8 @@ impl Account<'_> {
         findings: Vec<Finding>,
         report: &mut ErasureReport,
     ) -> Result<()> {
-        let (shared, is_dry_run) = (&self.catalog.shared, self.request.dry_run);
+        let shared = &self.catalog.shared;
+        let is_dry_run = self.request.dry_run;
         let mut hidden_names = BTreeSet::new();
         let mut ended_keys = self.ended_suspicions();
         let passes_suspicions_on = !ended_keys.is_empty();
@@ -174,7 +175,8 @@ impl Account<'_> {
 
     /// Deletes the files that backups have left behind, since a deletion only logs its failure to do so.
     async fn sweep_backups(&self, report: &mut ErasureReport) -> Result<()> {
-        let (shared, locations) = (&self.catalog.shared, &self.family.locations);
+        let shared = &self.catalog.shared;
+        let locations = &self.family.locations;
         for name in self.family.names() {
             if (self.request.reach.0)(name) != Reach::Erase {
                 continue;

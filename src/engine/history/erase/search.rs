@@ -151,7 +151,9 @@ impl Rows {
         let Some(bound) = self.bind(&Filter::And(filters.collect())) else {
             return Ok(BTreeSet::new());
         };
-        let (namespace, view, cutoffs) = (&self.namespace, &self.view, Cutoffs::default());
+        let namespace = &self.namespace;
+        let view = &self.view;
+        let cutoffs = Cutoffs::default();
         let search = read::matching_ids(namespace, view, &bound, cutoffs, usize::MAX, |_, _| ());
         Ok(search.await?.0.into_iter().collect())
     }

@@ -29,7 +29,7 @@ pub(super) struct Finding {
     pub(super) is_clean: bool,
     /// Whether the filter alone would not lead a later request to this holder.
     pub(super) needs_ids: bool,
-    /// The markers that would.
+    /// The markers that would lead a later request to this holder.
     pub(super) suspicions: Vec<Suspicion>,
 }
 
@@ -193,7 +193,8 @@ impl<'a> Survey<'a> {
         view: Arc<View>,
         kinship: Kinship,
     ) -> Result<Vec<Finding>> {
-        let (id, name) = (namespace.id(), &namespace.name);
+        let id = namespace.id();
+        let name = &namespace.name;
         let rows = Rows::of_view(namespace, &view);
         let search = self.search_documents(&rows, id, kinship).await;
         let mut evidence = search.or_else(|error| self.unreadable(error, kinship))?;
@@ -227,7 +228,7 @@ impl<'a> Survey<'a> {
         Ok(findings)
     }
 
-    /// Searches the present documents. The matches in a namespace that is erased are the request's own business.
+    /// Searches the present documents. Matches of the filter do not count in an erased namespace, where the request deletes them.
     async fn search_documents(
         &self,
         rows: &Rows,
