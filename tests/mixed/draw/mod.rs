@@ -111,6 +111,8 @@ pub(super) struct Workload {
     last_vector_merge_round: u64,
     /// The namespace whose writes of the last round an undo is to take apart.
     undo_due: Option<String>,
+    /// The namespace whose erasure of the last round a restore is to meet.
+    restore_due: Option<String>,
     /// The keys whose secrets the clients were given, oldest first.
     keys: Vec<Key>,
     /// The bulk loads so far, which may be sent again.
@@ -157,6 +159,7 @@ impl Workload {
             last_undo_round: 0,
             last_vector_merge_round: 0,
             undo_due: None,
+            restore_due: None,
             keys: Vec::new(),
             loads: Vec::new(),
             distributed_loads: Vec::new(),
@@ -244,6 +247,12 @@ impl Draw<'_> {
         {
             self.name = name;
             return self.undo_among(2);
+        }
+        if let Some(name) = self.workload.restore_due.take()
+            && self.model.namespaces.contains_key(&name)
+        {
+            self.name = name;
+            return self.restore();
         }
         if self.has_distributed_load() && self.random.below(3) == 0 {
             return self.distributed_load();
@@ -474,18 +483,27 @@ impl Draw<'_> {
     }
 
     fn erasure(&mut self) {
-        let ids = self.ids();
-        self.exposed(Action::Erase(ids));
+        let mut actions = Vec::new();
+        if self.random.below(3) > 0 {
+            actions.push(self.snapshot_or_backup());
+            self.workload.restore_due = Some(self.name.clone());
+        }
+        actions.push(Action::Erase(self.ids()));
+        self.client(0, 0, &self.name.clone(), actions);
         self.disturb();
+    }
+
+    fn snapshot_or_backup(&mut self) -> Action {
+        if self.random.below(2) == 0 {
+            Action::Snapshot(self.fresh_name("s"))
+        } else {
+            Action::Backup(self.fresh_name("b"))
+        }
     }
 
     /// A snapshot or backup, while writes are flushed and compacted.
     fn checkpoint(&mut self) {
-        let action = if self.random.below(2) == 0 {
-            Action::Snapshot(self.fresh_name("s"))
-        } else {
-            Action::Backup(self.fresh_name("b"))
-        };
+        let action = self.snapshot_or_backup();
         let before = self.write();
         self.client(0, 0, &self.name.clone(), vec![before, action]);
         let writes = vec![self.write(), self.write(), self.write()];
