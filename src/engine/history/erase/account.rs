@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::family::{Family, Kinship};
+use super::family::Family;
+use super::lineage::Kinship;
 use super::search::{ErasedIds, is_by_id};
 use super::survey::{Finding, Handle};
 use super::{Doubt, Erase, ErasureReport, Holder, HolderKind, Reach};

@@ -2,7 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::types::NamespaceId;
+use crate::types::{NamespaceId, NamespaceName};
+
+/// The relation of an incarnation to the namespace of a request, which decides what the options may do to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kinship {
+    /// Branches and restores link the two. All options apply.
+    Lineage,
+    /// The incarnation had the name of the request before. Only `drops_deleted_namespaces` reaches it.
+    Namesake,
+    /// The incarnation descends from a namesake, or had the name for another tenant or in another bucket. It is never changed.
+    Bystander,
+    /// The incarnation may belong to the lineage, and is never changed.
+    Possible,
+}
+
+/// An incarnation of the family, which may be gone but for its backups.
+pub(super) struct Member {
+    pub(super) name: NamespaceName,
+    pub(super) kinship: Kinship,
+}
 
 /// The links among incarnations.
 #[derive(Debug, Default)]

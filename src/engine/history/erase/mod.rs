@@ -4,6 +4,7 @@
 //! `account.rs` removes or reports what it has found. Reasons: `docs/decisions/0026-erasure-ends-history.md`.
 
 mod account;
+mod discovery;
 mod family;
 mod lineage;
 mod locations;
@@ -16,7 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::account::Account;
-use self::family::{Family, Kinship};
+use self::family::Family;
+use self::lineage::Kinship;
 use self::locations::chosen_repository;
 pub use self::report::{Doubt, ErasedNamespace, ErasureReport, Holder, HolderKind};
 pub use self::request::{Erase, Reach, ReachOf};

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::family::{Family, Kinship, Presence};
+use super::family::{Family, Presence};
+use super::lineage::Kinship;
 use super::locations::BackupLocation;
 use super::search::{ErasedIds, Rows, is_by_id};
 use super::{Doubt, Erase, Holder, HolderKind};
