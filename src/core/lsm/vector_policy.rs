@@ -57,6 +57,8 @@ pub struct IndexJob {
     pub replaced: Vec<String>,
     /// The one of those that the other rows are appended to; `None` if all rows train a new index.
     pub base: Option<Arc<VectorIndex>>,
+    /// Whether so many of the rows that the base was trained on are gone that a new index may be calibrated better.
+    pub is_base_stale: bool,
 }
 
 /// An index, or the rows without one.
@@ -100,6 +102,16 @@ impl<'a> Tier<'a> {
         self.is_worn() || (sizes.partition_rows.is_some() && self.index.is_some_and(is_oversized))
     }
 
+    /// Whether a quarter of the rows that the index was trained on have been replaced, once `new_rows` are appended.
+    fn is_stale(&self, new_rows: u64) -> bool {
+        self.index.is_some_and(|index| {
+            let lost_rows = index.live_rows.saturating_sub(self.live_rows);
+            let room = index.room().saturating_sub(new_rows);
+            let share = replaced_share(self.live_rows + new_rows, room, lost_rows, new_rows);
+            100.0 * share >= (100 - LIVE_PERCENT_MIN) as f64
+        })
+    }
+
     fn has_room_for(&self, rows: u64, sizes: IndexSizes) -> bool {
         let keeps_its_form = |index: &VectorIndex| match (&index.tree, sizes.partition_rows) {
             (Some(_), partition_rows) => partition_rows.is_some(),
@@ -118,20 +130,23 @@ pub fn initial_room(n_vectors: u64) -> u64 {
     n_vectors.saturating_mul(ROOM_PERCENT) / 100
 }
 
+/// Estimates the rows that an index has lost since its training, relative to those that it was trained on.
+///
+/// An index records neither number. Both follow from its `live_rows` and its `room`, if earlier appends replaced rows in the same
+/// proportion as the last, which lost `lost_rows` and added `new_rows`.
+fn replaced_share(live_rows: u64, room: u64, lost_rows: u64, new_rows: u64) -> f64 {
+    let room_factor = ROOM_PERCENT as f64 / 100.0;
+    let replacing = (lost_rows as f64 / new_rows.max(1) as f64).min(1.0);
+    // live = trained + appended * (1 - replacing), and room = room_factor * trained - appended.
+    let appended =
+        (room_factor * live_rows as f64 - room as f64) / (1.0 + room_factor * (1.0 - replacing));
+    let trained = (room as f64 + appended) / room_factor;
+    appended * replacing / trained.max(1.0)
+}
+
 /// The expected number of live rows among `rows` of a segment.
 pub fn live_share(segment: &Segment, rows: u64) -> u64 {
     rows.saturating_mul(segment.live_rows()) / segment.rows.max(1)
-}
-
-/// Whether an index has lost over half as many rows as start an append, by replacement or deletion. `segments` include all that it covers.
-pub fn is_being_replaced(index: &VectorIndex, segments: &[Arc<Segment>]) -> bool {
-    let live_rows = |segment: &Arc<Segment>| {
-        let mut indexes = segment.vector_indexes.iter();
-        let indexed = indexes.find(|indexed| indexed.index.key() == index.key());
-        indexed.map_or(0, |indexed| live_share(segment, indexed.rows))
-    };
-    let lost_rows = (index.live_rows).saturating_sub(segments.iter().map(live_rows).sum());
-    2 * APPEND_RATIO * lost_rows > index.live_rows
 }
 
 /// Finds an index whose attribute is gone, or that is worn and too small to be built again.
@@ -164,6 +179,7 @@ pub fn retraining(state: &State, index: &Arc<VectorIndex>, min_rows: u64) -> Opt
         inputs: tier.segments,
         replaced: vec![index.key().to_owned()],
         base: None,
+        is_base_stale: false,
     })
 }
 
@@ -245,6 +261,7 @@ fn pick_for(
         inputs,
         base: (largest_tier.index.cloned())
             .filter(|_| largest_tier.has_room_for(other_rows, sizes)),
+        is_base_stale: largest_tier.is_stale(other_rows),
         replaced: replaced.map(|index| index.key().to_owned()).collect(),
     })
 }
@@ -399,5 +416,21 @@ mod tests {
             ..state(&[(1_000, 0, "a")])
         };
         assert!(pick_obsolete(&without_attribute, SIZES.min_rows).is_some());
+    }
+
+    #[test]
+    fn replaced_share_follows_from_the_room_and_the_last_append() {
+        const TRAINED: u64 = 200_000;
+        for (replaced, added) in [(0, 50_000), (20_000, 20_000), (60_000, 0), (90_000, 30_000)] {
+            let room = initial_room(TRAINED) - replaced - added;
+            let share = replaced_share(
+                TRAINED + added,
+                room,
+                replaced / 10,
+                (replaced + added) / 10,
+            );
+            let expected = replaced as f64 / TRAINED as f64;
+            assert!((share - expected).abs() < 1e-6, "{share}, not {expected}");
+        }
     }
 }

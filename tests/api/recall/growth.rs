@@ -192,7 +192,7 @@ async fn first_query_reads_a_vector_index_only_if_its_filter_turns_out_wide_enou
 }
 
 #[tokio::test]
-async fn slow_index_is_trained_again_if_its_rows_are_replaced_and_appended_to_if_they_stay() {
+async fn slow_index_is_appended_to_until_a_quarter_of_its_rows_are_replaced() {
     const BATCH_ROWS: u64 = 800;
     // Without structure, the vectors of more dimensions need several times the probes.
     for (dims, is_slow) in [(192, true), (8, false)] {
@@ -206,7 +206,7 @@ async fn slow_index_is_trained_again_if_its_rows_are_replaced_and_appended_to_if
             json!({"id": id, "vector": base64(&Vec::from_iter(vector))})
         };
         let (name, mut counts) = (NamespaceName::parse("t").expect("a name"), Vec::new());
-        for ids in [0..64_000, 64_000..68_000, 0..4_000] {
+        for ids in [0..64_000, 64_000..68_000, 0..4_000, 4_000..20_000] {
             for start in ids.step_by(BATCH_ROWS as usize) {
                 let rows = Vec::from_iter((start..start + BATCH_ROWS).map(row));
                 rig.write(json!({"upsert_rows": rows, "distance_metric": "cosine_distance"}))
@@ -220,7 +220,7 @@ async fn slow_index_is_trained_again_if_its_rows_are_replaced_and_appended_to_if
                 builds.appends_total.get(),
             ));
         }
-        let n_appends = if is_slow { 1 } else { 2 };
-        assert_eq!(counts, [(1, 0), (2, 1), (3, n_appends)], "{dims}");
+        let n_appends = if is_slow { 2 } else { 3 };
+        assert_eq!(counts, [(1, 0), (2, 1), (3, 2), (4, n_appends)], "{dims}");
     }
 }

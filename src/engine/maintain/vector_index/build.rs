@@ -10,12 +10,11 @@ use crate::boxed;
 use crate::error::Result;
 use crate::lsm::tree_build::BuildInput;
 use crate::lsm::vector_index::{BuiltVectorIndex, IndexMember};
-use crate::lsm::vector_policy::{IndexJob, is_being_replaced, live_share};
+use crate::lsm::vector_policy::{IndexJob, live_share};
 use crate::lsm::{Entry, RowNumbers, Segment, State, TreeFiles, VectorIndex};
 use crate::maintain::commit::commit_claimed;
 use crate::namespace::{Namespace, View};
 use crate::runtime::shutdown::Shutdown;
-use crate::segment::VectorIndexReader;
 use crate::types::{AttributeType, NamespaceSchema, WalSeq};
 
 /// The work of a build.
@@ -38,7 +37,11 @@ pub(super) async fn build_claimed(
     let segments = job.inputs.iter().map(|id| view.state.segment(*id).cloned());
     let segments: Option<Vec<Arc<Segment>>> = segments.collect();
     let segments = segments.ok_or_else(|| discarded_error(namespace, "a segment is gone"))?;
-    let input = input_of(namespace, claim, &view.state.schema, job, segments)?;
+    let mut input = input_of(namespace, claim, &view.state.schema, job, segments)?;
+    // A slow index may owe that to rows that are gone, and an append would keep its calibration.
+    if job.is_base_stale && is_base_slow(namespace, &input).await {
+        input.base = None;
+    }
     let (built, work) = tokio::select! {
         biased;
         () = stop.triggered() => Err(discarded_error(namespace, "the server is shutting down")),
@@ -98,9 +101,6 @@ pub(super) async fn build(
     mut input: BuildInput,
     mut files: IndexFiles<'_>,
 ) -> Result<(BuiltVectorIndex, BuildWork)> {
-    if is_base_outdated(namespace, &input).await {
-        input.base = None;
-    }
     let members = Member::open_all(namespace, &input, 0..input.segments.len()).await?;
     let written = match partition_rows(namespace, &input, &members) {
         Some(partition_rows) => {
@@ -112,10 +112,8 @@ pub(super) async fn build(
     describe(namespace, &input, &members, written, files).await
 }
 
-/// Whether the base is slow, perhaps only because of rows that are being replaced. An append would keep its calibration for good.
-async fn is_base_outdated(namespace: &Namespace, input: &BuildInput) -> bool {
-    let is_replaced = |base: &VectorIndexReader| is_being_replaced(base.index(), &input.segments);
-    let Some(base) = base_reader(namespace, input).filter(is_replaced) else {
+async fn is_base_slow(namespace: &Namespace, input: &BuildInput) -> bool {
+    let Some(base) = base_reader(namespace, input) else {
         return false;
     };
     // The append meets the same error, and works around it.

@@ -98,6 +98,7 @@ fn load_input(
         inputs: segments.iter().map(|segment| segment.id).collect(),
         replaced: Vec::new(),
         base: None,
+        is_base_stale: false,
     };
     let segments = segments.iter().cloned().map(Arc::new).collect();
     input_of(namespace, load.claim, &load.schema, &job, segments)
