@@ -5,7 +5,7 @@ It needs Linux, numpy and the peers' packages, and for the remote store `minio` 
 
 | module | job |
 | --- | --- |
-| `warm`, `tail`, `writing`, `cold` | each brings a server into a state, measures it and returns a table |
+| `warm`, `tail`, `cold` | each brings a server into a state, measures it and returns a table |
 | `qdrant` | a program of its own: the same queries through Qdrant's API |
 | `running` | prints those tables as they come |
 | `bench` | what every state is given, and what the warm ones find |

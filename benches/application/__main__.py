@@ -17,7 +17,7 @@ from vectors.arguments import names, pair
 from vectors.processes import Build
 from vectors.report import table
 
-from . import cold, goals, peers, tail, turns, warm, writing
+from . import cold, goals, peers, tail, turns, warm
 from .bench import Bench
 from .kept import kept
 from .queries import KINDS, Workload
@@ -25,7 +25,7 @@ from .rows import BLOCK_ROWS, FILES, ID_PREFIXES, PASSAGE_BYTES, Rows, Shape
 from .running import print_sections
 from .store import Store
 
-STATES = ("warm", "tail", "writing", *cold.HISTORIES)
+STATES = ("warm", "tail", *cold.HISTORIES)
 
 
 def parse() -> argparse.Namespace:
@@ -49,7 +49,6 @@ def parse() -> argparse.Namespace:
     add("--queries", type=int, default=300, help="of each kind, in a warm state (%(default)s)")
     add("--rounds", type=int, default=5, help="turns that share those queries (%(default)s)")
     add("--tail-rows", type=int, help="unflushed rows (default: nearly as many as start a flush)")
-    add("--seconds", type=float, default=60, help="of queries while clients write (%(default)s)")
     add("--starts", type=int, default=3, help="new servers for each kind of first query (%(default)s)")
     add("--delay-ms", type=float, default=300, help="added to each request to the remote store (%(default)s)")
     given = parser.parse_intermixed_args()
@@ -103,8 +102,6 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
         yield turns.beside_build(bench, given.against)
     if "tail" in given.states:
         yield tail.measure(bench)
-    if "writing" in given.states:
-        yield writing.measure(bench, given.seconds)
     if cold.HISTORIES.keys() & given.states and goals.COLD.keys() & given.kinds:
         yield cold.measure(bench, given.states, given.starts, given.delay_ms / 1e3)
 

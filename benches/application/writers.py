@@ -1,17 +1,12 @@
 """Clients that upsert blocks of rows as fast as the server takes them."""
 
-import contextlib
-import itertools
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from multiprocessing.connection import Connection
-from typing import Any
 
-from vectors.processes import started
 from vectors.server import NAMESPACE, Client
 
-from .rows import BLOCK_ROWS, Rows, Shape
+from .rows import BLOCK_ROWS, Rows
 
 CLIENTS = 4
 
@@ -38,29 +33,3 @@ def write(port: int, rows: Rows, blocks: Iterable[int]) -> int:
 
 def blocks_of(start: int, count: int) -> range:
     return range(start // BLOCK_ROWS, (start + count) // BLOCK_ROWS)
-
-
-def write_until_told(pipe: "Connection[Any, Any]", port: int, shape: Shape, start: int) -> None:
-    rows = Rows(shape)
-    pipe.send("ready")
-    pipe.send(write(port, rows, itertools.takewhile(lambda _: not pipe.poll(), itertools.count(start // BLOCK_ROWS))))
-
-
-@contextlib.contextmanager
-def writing(port: int, shape: Shape, start: int) -> Iterator[Callable[[], int]]:
-    """Writes new rows from another process, since threads of this one would delay its queries.
-
-    Yields a function that ends the writes and returns the number of rows.
-    """
-    process, pipe = started(write_until_told, port, shape, start)
-
-    def finish() -> int:
-        pipe.send("stop")
-        return int(pipe.recv())
-
-    try:
-        pipe.recv()
-        yield finish
-    finally:
-        process.terminate()
-        process.join()

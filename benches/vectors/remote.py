@@ -24,7 +24,8 @@ class Remote:
 
 
 @contextlib.contextmanager
-def remote_copy(store: str, delay_seconds: float) -> Iterator[Remote]:
+def minio_copy(store: str) -> Iterator[int]:
+    """Yields the port of a MinIO whose bucket `bench` has the files of a store."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     address = f"127.0.0.1:{port}"
@@ -43,11 +44,19 @@ def remote_copy(store: str, delay_seconds: float) -> Iterator[Remote]:
         mc("ready", "store", timeout=START_SECONDS_MAX)
         mc("mb", "store/bench")
         mc("mirror", store, "store/bench")
-        proxy = stack.enter_context(contextlib.closing(Proxy(port, delay_seconds)))
-        settings = {
-            "storage.endpoint": f"http://127.0.0.1:{proxy.port}",
-            "storage.allow_http": "true",
-            "storage.access_key_id": KEY,
-            "storage.secret_access_key": SECRET,
-        }
-        yield Remote("s3://bench", settings, proxy)
+        yield port
+
+
+def settings_for(port: int) -> dict[str, str]:
+    return {
+        "storage.endpoint": f"http://127.0.0.1:{port}",
+        "storage.allow_http": "true",
+        "storage.access_key_id": KEY,
+        "storage.secret_access_key": SECRET,
+    }
+
+
+@contextlib.contextmanager
+def remote_copy(store: str, delay_seconds: float) -> Iterator[Remote]:
+    with minio_copy(store) as port, contextlib.closing(Proxy(port, delay_seconds)) as proxy:
+        yield Remote("s3://bench", settings_for(proxy.port), proxy)

@@ -79,9 +79,12 @@ class Client:
             answer += self.more()
         length = answer.index(b"content-length: ") + 16
         end = start + int(answer[length : answer.index(b"\r", length)])
-        while len(answer) < end:
-            answer += self.more()
-        return int(answer[9:12]), answer[start:]
+        parts = [answer[start:]]
+        n_missing = end - len(answer)
+        while n_missing > 0:
+            parts.append(self.more())
+            n_missing -= len(parts[-1])
+        return int(answer[9:12]), b"".join(parts)
 
     def more(self) -> bytes:
         received = self.socket.recv(1 << 16)
