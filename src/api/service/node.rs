@@ -13,6 +13,7 @@ use crate::engine::Engine;
 use crate::engine::describe::Health;
 use crate::error::{Error, Result};
 use crate::import::SpoolSpace;
+use crate::runtime::RequestTimes;
 use crate::runtime::{ComputePool, MemoryBudget, SeededEntropy};
 use crate::telemetry::Metrics;
 use crate::tenancy::Tenancy;
@@ -122,6 +123,11 @@ impl Service {
     /// The clock for timing requests.
     pub fn clock(&self) -> &dyn Clock {
         &*self.0.parts.clock
+    }
+
+    /// Starts the record of a request's waits.
+    pub fn new_request_times(&self) -> RequestTimes {
+        RequestTimes::new(Arc::clone(&self.0.parts.clock))
     }
 
     /// Makes the id of a request: 32 hexadecimal digits, unique but not secret.

@@ -38,7 +38,7 @@ impl Caller {
             let _memory = memory;
             encode()
         };
-        self.service().parts().compute.run(work).await?
+        self.service().parts().compute.run_long(work).await?
     }
 }
 
@@ -71,6 +71,6 @@ impl Tenant {
             }))
         };
         let compute = &caller.service().parts().compute;
-        self.perform(Action::Read, compute.run(encode)).await?
+        self.perform(Action::Read, compute.run_long(encode)).await?
     }
 }

@@ -14,7 +14,7 @@ use crate::engine::{Engine, with_creation_guard};
 use crate::error::Result;
 use crate::format::access::Role;
 use crate::query::embed::QueryVectors;
-use crate::runtime::CpuShare;
+use crate::runtime::{CpuShare, WorkClass};
 use crate::tenancy::QueryPermit;
 use crate::types::NamespaceName;
 use crate::types::lock::Mutex;
@@ -144,7 +144,12 @@ impl Tenant {
         if let Err(error) = self.check(action) {
             return future::ready(Err(error)).boxed();
         }
-        let work = CpuShare::scope(Some(self.admission.share.clone()), work);
+        let class = if action.is_change() {
+            WorkClass::Write
+        } else {
+            WorkClass::Query
+        };
+        let work = CpuShare::scope(Some(self.admission.share.clone()), class.scope(work));
         with_creation_guard(Some(self.caller().creation_guard()), work).boxed()
     }
 

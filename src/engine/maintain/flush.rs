@@ -21,6 +21,7 @@ use crate::lsm::Entry;
 use crate::lsm::entry::ClaimKind;
 use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, Flusher, Log, Namespace, View};
 use crate::runtime::FailPoint;
+use crate::runtime::WorkClass;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::StoreKind;
 use crate::telemetry::Span;
@@ -312,7 +313,8 @@ async fn flush_all(
                 span.set_text("db.namespace", &namespace.name)
                     .set_number("elacsym.rows", view.tail.live_rows);
                 namespace.segment_spans.push(claim.0, &span);
-                let flush_outcome = match span.scope(flush_claimed(namespace, claim, &view)).await {
+                let flush = WorkClass::Flush.scope(flush_claimed(namespace, claim, &view));
+                let flush_outcome = match span.scope(flush).await {
                     Ok(flush_outcome) => flush_outcome,
                     Err(error) => {
                         span.fail(error.code().name());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use crate::namespace::{BackgroundJob, Namespace};
+use crate::runtime::WorkClass;
 use crate::runtime::clock::sleep_ms;
 
 /// Spawns a task that runs `step` until it returns `false`, respecting the backoff. Does nothing if the job is running.
@@ -19,7 +20,7 @@ pub(super) fn spawn_job(
     let shared = &namespace.shared;
     let mut namespace = Arc::clone(namespace);
     let shutdown = shared.shutdown.clone();
-    shared.tasks.spawn(async move {
+    shared.tasks.spawn(WorkClass::Maintenance.scope(async move {
         loop {
             let backoff_ms = job(&namespace)
                 .backoff
@@ -41,5 +42,5 @@ pub(super) fn spawn_job(
                 return;
             }
         }
-    });
+    }));
 }

@@ -19,7 +19,7 @@ use crate::filter::RowMask;
 use crate::format::{deletions, path};
 use crate::lsm::{BitmapLocation, Segment, SegmentId};
 use crate::rows;
-use crate::runtime::CpuShare;
+use crate::runtime::{CpuShare, Wait, WorkClass};
 use crate::segment::SegmentReader;
 use crate::types::{DocId, WalSeq};
 
@@ -36,6 +36,10 @@ pub(crate) struct SegmentDeletes {
 impl Namespace {
     /// The rows of each segment that a view sees, in the order of its segments. Cancel safe.
     pub(crate) async fn live_rows(&self, view: &View) -> Result<Arc<[Arc<RowMask>]>> {
+        if let Some(live_masks) = view.live_rows.get() {
+            return Ok(Arc::clone(live_masks));
+        }
+        let _wait = Wait::Log.begin();
         let none_skipped = BTreeSet::new();
         let live_masks = view.live_rows.get_or_try_init(|| {
             Box::pin(self.with_deletes(view, |cache| cache.masks(view, &none_skipped)))
@@ -123,7 +127,10 @@ impl Namespace {
         if cache.flushed_seq < view.state.flushed_seq {
             cache = cache.with_flushed_seq(view.state.flushed_seq);
         }
-        self.resolve(&mut cache, view, &BTreeSet::new()).await?;
+        // Queries wait for the lock, also if a flush or a write holds it.
+        WorkClass::Query
+            .scope(self.resolve(&mut cache, view, &BTreeSet::new()))
+            .await?;
         let result = inspect(&mut cache);
         *guard = cache;
         result

@@ -51,8 +51,9 @@ impl Node {
     }
 
     fn new(settings: &Settings, node_parts: &Parts, disk: Option<Arc<dyn Disk>>) -> Result<Self> {
-        let compute = ComputePool::new(settings.compute.threads)?.with_spares()?;
-        let compute = compute.with_background(settings.compute.background_threads)?;
+        let compute = ComputePool::new(settings.compute.threads)?
+            .with_background(settings.compute.background_threads)?
+            .with_spares()?;
         let compute = if settings.compute.fairness {
             compute.with_fairness()?
         } else {

@@ -7,6 +7,7 @@ use crate::format::path;
 use crate::format::segment::VectorClusters;
 use crate::index::NumberRange;
 use crate::namespace::{DueOnRead, Namespace, ReportDue};
+use crate::runtime::WorkClass;
 use crate::segment::{DueLoad, SegmentReader, VectorIndexReader};
 use crate::types::AttrId;
 use crate::types::lock::Mutex;
@@ -45,7 +46,7 @@ pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue, repo
             let outcome = tokio::select! {
                 biased;
                 () = shared.shutdown.triggered() => Ok(()),
-                outcome = run_warmup(job) => outcome,
+                outcome = WorkClass::Warmup.scope(run_warmup(job)) => outcome,
             };
             if let Err(error) = outcome {
                 shared.report_damage(&error);

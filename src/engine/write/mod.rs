@@ -45,7 +45,7 @@ use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
 use crate::maintain;
 use crate::namespace::{Forwarder, Namespace, WriteReply, WriteRequest, WriteTerms};
-use crate::runtime::CpuShare;
+use crate::runtime::{CpuShare, WorkClass};
 use crate::telemetry::Span;
 use crate::types::WalSeq;
 use crate::types::write::WriteOutcome;
@@ -108,9 +108,8 @@ pub(crate) async fn submit(
         terms,
     };
     if namespace.queue.enqueue(&namespace.name, request, reply)? {
-        shared
-            .tasks
-            .spawn(CpuShare::inherit(drain_queue(Arc::clone(namespace))));
+        let commits = WorkClass::Write.scope(drain_queue(Arc::clone(namespace)));
+        shared.tasks.spawn(CpuShare::inherit(commits));
     }
     receiver.await.unwrap_or_else(|_| {
         Err(Error::outcome_unknown(

@@ -7,6 +7,7 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::pick;
 use crate::maintain;
 use crate::namespace::Namespace;
+use crate::runtime::Wait;
 use crate::runtime::clock::sleep_ms;
 
 /// Longest delay of one write, milliseconds.
@@ -112,6 +113,7 @@ async fn catch_up_and_flush(namespace: &Arc<Namespace>) -> Result<()> {
 
 async fn sleep_ms_if_any(delay_ms: u64) {
     if delay_ms > 0 {
+        let _wait = Wait::Admission.begin();
         sleep_ms(delay_ms).await;
     }
 }

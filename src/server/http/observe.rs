@@ -12,6 +12,7 @@ use super::extract::{LogLabel, StartTime};
 use super::permission::Permission;
 use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
+use crate::runtime::{RequestTimes, Wait, WorkClass};
 use crate::telemetry::Span;
 use crate::telemetry::metrics::known_method;
 
@@ -56,6 +57,7 @@ pub(crate) struct Observation<'a> {
     /// The name of the caller's key, never the key itself.
     pub(crate) caller: LogLabel,
     span: Span,
+    times: RequestTimes,
 }
 
 impl<'a> Observation<'a> {
@@ -78,6 +80,7 @@ impl<'a> Observation<'a> {
             kind,
             namespace: LogLabel::default(),
             caller: LogLabel::default(),
+            times: service.new_request_times(),
             // Probes and scrapes would drown the traces of requests.
             span: if permission == Permission::Public {
                 Span::default()
@@ -110,6 +113,12 @@ impl<'a> Observation<'a> {
         limit_ms: u64,
         handler: impl Future<Output = T> + Send,
     ) -> Option<Result<T>> {
+        let class = if self.kind.may_change_data() {
+            WorkClass::Write
+        } else {
+            WorkClass::Query
+        };
+        let handler = RequestTimes::scope(Some(self.times.clone()), class.scope(handler));
         let outcome = within_ms(
             limit_ms,
             AssertUnwindSafe(self.span.scope(handler)).catch_unwind(),
@@ -180,6 +189,11 @@ impl<'a> Observation<'a> {
                 elapsed_ms,
                 namespace,
                 key,
+                admission_wait_ms = self.times.waited_ms(Wait::Admission),
+                log_wait_ms = self.times.waited_ms(Wait::Log),
+                cpu_wait_ms = self.times.waited_ms(Wait::Cpu),
+                store_wait_ms = self.times.waited_ms(Wait::Store),
+                cpu_ms = self.times.cpu_us() / 1_000,
                 "slow request"
             );
         } else {

@@ -105,7 +105,7 @@ pub const AUTO: &str = "auto";
 pub struct ComputeSettings {
     /// Compute threads for requests. Default 0: one per core.
     pub threads: usize,
-    /// Low-priority threads for background work such as flushes. Default 0: half the cores.
+    /// Low-priority threads for flushes, and as many for merges and index builds. Default 0: half the cores.
     pub background_threads: usize,
     /// Instruction set for distance kernels. Default `auto`: the fastest the CPU supports.
     pub instructions: String,

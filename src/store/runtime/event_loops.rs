@@ -1,8 +1,12 @@
 //! Per-core event loops for connections.
 
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 
 use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::block_in_place;
 
 use super::clock::sleep_ms;
 use super::compute::n_cores;
@@ -11,6 +15,10 @@ use crate::error::{Error, Result};
 /// Period of each loop's standing timer, milliseconds. Shorter than request timeouts, because tokio makes a system call
 /// to wake the loop whenever a new timer becomes the earliest.
 const STANDING_TIMER_MS: u64 = 5_000;
+
+thread_local! {
+    static IS_EVENT_LOOP: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Single-threaded event loops, each serving its own share of the connections.
 ///
@@ -47,6 +55,7 @@ impl EventLoops {
             let runtime = Builder::new_multi_thread()
                 .worker_threads(1)
                 .thread_name("connections")
+                .on_thread_start(|| IS_EVENT_LOOP.set(true))
                 .enable_all()
                 .build()
                 .map_err(|error| {
@@ -94,6 +103,20 @@ impl Drop for EventLoops {
     }
 }
 
+/// Awaits a library's future that may compute for long in one poll. On an event loop, another thread serves the connections
+/// meanwhile. Cancel safe if the future is.
+pub async fn with_blocking_polls<F: Future>(future: F) -> F::Output {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        if IS_EVENT_LOOP.get() {
+            block_in_place(|| future.as_mut().poll(context))
+        } else {
+            future.as_mut().poll(context)
+        }
+    })
+    .await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -124,5 +147,20 @@ mod tests {
     async fn connections_use_the_current_runtime_without_event_loops() {
         let assignment = EventLoops::default().assign();
         assert_eq!(assignment.runtime.id(), Handle::current().id());
+    }
+
+    #[tokio::test]
+    async fn other_tasks_of_an_event_loop_run_during_a_blocking_poll() {
+        let event_loops = EventLoops::start(1).expect("a thread starts");
+        let runtime = event_loops.assign().runtime;
+        let (begin, begun) = std::sync::mpsc::channel();
+        let (release, released) = std::sync::mpsc::channel();
+        let long_poll = runtime.spawn(with_blocking_polls(async move {
+            begin.send(()).expect("the test listens");
+            released.recv().expect("the other task runs");
+        }));
+        begun.recv().expect("the poll begins");
+        runtime.spawn(async move { release.send(()) });
+        long_poll.await.expect("no panic");
     }
 }

@@ -29,22 +29,34 @@ tokio::task_local! {
 #[derive(Debug, Clone, Default)]
 pub struct CpuShare(Arc<ShareState>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct ShareState {
     /// CPU time since the last review.
     used_us: AtomicU64,
     is_demoted: AtomicBool,
-    /// The jobs that run in the pool with spare threads. Changes under the lock of that pool's queue.
-    n_running_jobs: AtomicUsize,
-    /// A place in the queue that no other tenant can take.
-    own_queue_place: Arc<Semaphore>,
+    seats: [Seat; 3],
 }
 
-impl Default for ShareState {
+/// The lanes of the compute pool in which one tenant cannot shut out another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FairLane {
+    Queries,
+    LongQueries,
+    Writes,
+}
+
+/// A tenant's part in one lane.
+#[derive(Debug)]
+pub(super) struct Seat {
+    /// Changes under the lock of the lane's queue.
+    pub(super) n_running_jobs: AtomicUsize,
+    /// A place in the queue that no other tenant can take.
+    pub(super) own_queue_place: Arc<Semaphore>,
+}
+
+impl Default for Seat {
     fn default() -> Self {
         Self {
-            used_us: AtomicU64::new(0),
-            is_demoted: AtomicBool::new(false),
             n_running_jobs: AtomicUsize::new(0),
             own_queue_place: Arc::new(Semaphore::new(1)),
         }
@@ -70,12 +82,8 @@ impl CpuShare {
         self.0.is_demoted.load(Ordering::Relaxed)
     }
 
-    pub(super) fn n_running_jobs(&self) -> &AtomicUsize {
-        &self.0.n_running_jobs
-    }
-
-    pub(super) fn own_queue_place(&self) -> Arc<Semaphore> {
-        Arc::clone(&self.0.own_queue_place)
+    pub(super) fn seat(&self, lane: FairLane) -> &Seat {
+        &self.0.seats[lane as usize]
     }
 
     pub(super) fn charge(&self, cpu_us: u64) {

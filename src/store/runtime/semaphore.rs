@@ -103,6 +103,12 @@ impl FairSemaphore {
         }
     }
 
+    /// Acquires a permit for `key` if one is free now.
+    pub fn try_take(&self, key: u64) -> Option<FairPermit> {
+        let is_granted = self.0.state.lock().grant(key, &self.0.limits);
+        is_granted.then(|| self.permit(key))
+    }
+
     /// The current number of waiters. For metrics only.
     pub fn waiting(&self) -> usize {
         self.0.state.lock().n_waiting

@@ -14,6 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::{Bucket, CreateOutcome, GetOutcome, Layer, ListEntry, StoreError};
+use crate::runtime::Wait;
 
 /// Request and byte counts. Subtract two snapshots for a delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -207,6 +208,7 @@ impl CountingLayer {
 
     /// Runs a store request, tracking its wave in the current counter.
     async fn track_wave<F: Future>(&self, request: F) -> F::Output {
+        let _wait = Wait::Store.begin();
         match RequestCounter::current() {
             Some(counter) => counter.run_in_next_wave(request).await,
             None => request.await,

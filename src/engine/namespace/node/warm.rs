@@ -9,6 +9,7 @@ use super::warm_plan::WarmupPlan;
 use crate::error::Result;
 use crate::namespace::view::View;
 use crate::peers::{Member, Shards};
+use crate::runtime::WorkClass;
 use crate::types::NamespaceName;
 use crate::types::lock::Mutex;
 
@@ -200,6 +201,6 @@ impl NodeState {
         let _permit = self.query_state.warmup_passes.acquire().await;
         let plan = WarmupPlan::new(view, shards, &self.cache).await?;
         pass.bytes_total.store(plan.bytes(), Ordering::Relaxed);
-        plan.load(&pass.bytes_ready).await
+        WorkClass::Warmup.scope(plan.load(&pass.bytes_ready)).await
     }
 }

@@ -1,15 +1,15 @@
-//! The jobs that wait for a thread of a pool, and the rule by which threads take them.
+//! The jobs that wait for a thread of a lane, and the rule by which threads take them.
 
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::{Error, Result};
-use crate::runtime::fairness::CpuShare;
+use crate::runtime::fairness::{CpuShare, FairLane};
 use crate::types::lock::{Condvar, Mutex};
 
 /// The kind of a thread.
@@ -21,9 +21,25 @@ pub(super) enum Worker {
     Spare,
 }
 
+/// The sender of a job to a lane with spare threads.
+pub(super) struct Tenant {
+    pub(super) share: CpuShare,
+    pub(super) lane: FairLane,
+}
+
+impl Tenant {
+    fn n_running_jobs(&self) -> &AtomicUsize {
+        &self.share.seat(self.lane).n_running_jobs
+    }
+
+    fn own_queue_place(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.share.seat(self.lane).own_queue_place)
+    }
+}
+
 struct Job {
-    /// `None` in a pool without spare threads.
-    tenant: Option<CpuShare>,
+    /// `None` in a lane without spare threads.
+    tenant: Option<Tenant>,
     run: Box<dyn FnOnce() + Send>,
 }
 
@@ -47,7 +63,7 @@ struct State {
 impl State {
     /// The position of the job that a worker would take.
     fn next_position(&self, worker: Worker) -> Option<usize> {
-        let is_shut_out = |tenant: &CpuShare| tenant.n_running_jobs().load(Ordering::Relaxed) == 0;
+        let is_shut_out = |tenant: &Tenant| tenant.n_running_jobs().load(Ordering::Relaxed) == 0;
         match worker {
             Worker::Regular => (!self.jobs.is_empty()).then_some(0),
             Worker::Spare => (self.n_idle_threads..self.jobs.len()).find(|position| {
@@ -71,7 +87,7 @@ impl JobQueue {
     }
 
     /// Waits for a place in the queue, or for the tenant's own. Cancel safe.
-    pub(super) async fn reserve(&self, tenant: Option<&CpuShare>) -> Result<OwnedSemaphorePermit> {
+    pub(super) async fn reserve(&self, tenant: Option<&Tenant>) -> Result<OwnedSemaphorePermit> {
         let common_place = pin!(Arc::clone(&self.places).acquire_owned());
         let place = match tenant {
             None => common_place.await,
@@ -88,7 +104,7 @@ impl JobQueue {
     pub(super) fn push(
         &self,
         place: OwnedSemaphorePermit,
-        tenant: Option<CpuShare>,
+        tenant: Option<Tenant>,
         job: impl FnOnce() + Send + 'static,
     ) {
         let run = Box::new(move || {
@@ -119,7 +135,7 @@ impl JobQueue {
     }
 
     /// Ends a job of `last_tenant`, and waits for another.
-    fn next_job(&self, worker: Worker, last_tenant: Option<CpuShare>) -> Option<Job> {
+    fn next_job(&self, worker: Worker, last_tenant: Option<Tenant>) -> Option<Job> {
         let mut state = self.state.lock();
         if let Some(tenant) = last_tenant {
             tenant.n_running_jobs().fetch_sub(1, Ordering::Relaxed);

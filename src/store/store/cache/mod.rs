@@ -20,6 +20,7 @@ use futures::future::try_join_all;
 use super::{Bucket, count};
 use crate::ThreadSafe;
 use crate::error::Result;
+use crate::runtime::Wait;
 use crate::runtime::{FairSemaphore, MemoryBudget, Permit, SemaphoreLimits};
 use crate::telemetry::metrics::CacheMetrics;
 use crate::types::{ObjectRef, limits};
@@ -289,6 +290,7 @@ impl BlockCache {
             self.0.metrics.observe_read(blocks.len(), 0, 0);
         } else {
             let flights = flight::join_or_start(&self.0, file, &misses, admission, &mut blocks);
+            let _wait = Wait::Store.begin();
             let pieces = try_join_all(flights).await;
             for piece in pieces.map_err(|error| error.duplicate())? {
                 blocks.extend(piece.iter().cloned());
