@@ -3,6 +3,7 @@
 import threading
 import time
 import uuid
+from collections import Counter
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -86,6 +87,19 @@ class OneWriteASecond:
                 self.throttled.append(request.path)
                 return error(429, "SlowDown")
             self.changed[request.path] = time.monotonic()
+
+
+class RateLimit:
+    """Answers the requests beyond so many in a second with `SlowDown`."""
+
+    def __init__(self, per_second):
+        self.lock, self.per_second, self.counts = threading.Lock(), per_second, Counter()
+
+    def __call__(self, request):
+        second = int(time.monotonic())
+        with self.lock:
+            self.counts[second] += 1
+            return self.counts[second] > self.per_second and error(503, "SlowDown")
 
 
 def ignores_conditions(request):

@@ -9,6 +9,7 @@ use crate::error::Result;
 use crate::runtime::{OsEntropy, SystemClock};
 use crate::store::hedge::HedgeLayer;
 use crate::store::instrument::{StoreMetrics, TelemetryLayer};
+use crate::store::pacing::PacingLayer;
 use crate::store::retry::{RetryLayer, RetryPolicy};
 use crate::store::{Bucket, StoreKind, count::CountingLayer, open};
 use crate::telemetry::Metrics;
@@ -31,7 +32,7 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// Opens the store without a request to it. From the inside out: backend, metrics, hedging, retries, per-request counts.
+    /// Opens the store without a request to it. From the inside out: backend, metrics, hedging, pacing, retries, per-request counts.
     #[boxed]
     pub async fn open_unchecked(settings: &Settings) -> Result<Self> {
         if settings.compute.instructions != AUTO {
@@ -56,12 +57,18 @@ impl Parts {
             total_ms_max: storage.retry_budget_ms,
             ..RetryPolicy::default()
         };
-        let hedged_bucket: Arc<dyn Bucket> = match instrumented_bucket.kind() {
-            StoreKind::Http => Arc::new(HedgeLayer::new(instrumented_bucket, Arc::clone(&clock))),
+        let paced_bucket: Arc<dyn Bucket> = match instrumented_bucket.kind() {
+            StoreKind::Http => {
+                let hedged_bucket = HedgeLayer::new(instrumented_bucket, Arc::clone(&clock));
+                Arc::new(PacingLayer::new(
+                    Arc::new(hedged_bucket),
+                    Arc::clone(&clock),
+                ))
+            }
             StoreKind::Local | StoreKind::Memory => instrumented_bucket,
         };
         let retrying_bucket = RetryLayer::new(
-            hedged_bucket,
+            paced_bucket,
             policy,
             Arc::clone(&clock),
             Arc::clone(&entropy),

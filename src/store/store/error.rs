@@ -36,6 +36,8 @@ pub enum StoreError {
         reason: String,
         /// The retry delay requested by the store.
         retry_after_ms: Option<u64>,
+        /// Whether the store has asked for fewer requests.
+        is_throttled: bool,
     },
 }
 
@@ -101,6 +103,7 @@ impl StoreError {
             key: key.into(),
             reason: reason.to_string(),
             retry_after_ms: None,
+            is_throttled: false,
         }
     }
 
@@ -110,6 +113,17 @@ impl StoreError {
             Self::Determinate { .. } => None,
             Self::Indeterminate { retry_after_ms, .. } => *retry_after_ms,
         }
+    }
+
+    /// Whether the store has asked for fewer requests.
+    pub fn is_throttled(&self) -> bool {
+        matches!(
+            self,
+            Self::Indeterminate {
+                is_throttled: true,
+                ..
+            }
+        )
     }
 
     /// Whether the store reported that it does not support conditional writes.

@@ -18,6 +18,8 @@ pub(super) struct Exchange {
     pub(super) is_refusal: bool,
     /// Whether the cause of that is the key service.
     pub(super) is_key_refusal: bool,
+    /// Whether the store asks for fewer requests.
+    pub(super) is_throttled: bool,
     /// Whether the store says that it encrypts the object under a key of that service.
     pub(super) is_encrypted: bool,
     /// Whether the reply names a version of the object, as only a versioned bucket does.

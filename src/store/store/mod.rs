@@ -35,6 +35,7 @@ pub mod local;
 pub mod object;
 pub mod open;
 mod options;
+pub mod pacing;
 pub mod probe;
 mod provider;
 pub mod resolve;

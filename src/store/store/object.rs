@@ -25,11 +25,15 @@ use super::{
     Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, Provider, StoreError, StoreKind,
     encryption, key,
 };
+use crate::runtime::event_loops::with_blocking_polls;
 use crate::types::Timestamp;
 use crate::types::encryption::EncryptionKey;
 
 /// Maximum pages per listing, in case a store returns continuation tokens forever.
 const LIST_PAGES_MAX: usize = 100_000;
+
+/// The size from which the signature of an upload, a SHA-256 of its body, takes a millisecond or more.
+const LONG_SIGNATURE_BYTES: usize = 512 << 10;
 
 /// The maker of a client that writes under a customer's key; `None` if the key does not fit into a request.
 pub(crate) type EncryptingClient =
@@ -103,6 +107,19 @@ impl ObjectBucket {
             self.keeps_versions.store(true, Ordering::Relaxed);
         }
         (outcome, exchange)
+    }
+
+    /// Like `send`, for a call that signs `n_bytes`, which must not stall the other connections of an event loop.
+    async fn upload<T>(
+        &self,
+        n_bytes: usize,
+        call: impl Future<Output = T> + Send,
+    ) -> (T, Exchange) {
+        if self.kind == StoreKind::Http && n_bytes >= LONG_SIGNATURE_BYTES {
+            with_blocking_polls(self.send(call)).await
+        } else {
+            self.send(call).await
+        }
     }
 
     fn path(&self, operation: &'static str, key: &str) -> Result<Path, StoreError> {
@@ -188,6 +205,7 @@ impl ObjectBucket {
                 key: key.to_owned(),
                 reason,
                 retry_after_ms: exchange.retry_after_ms,
+                is_throttled: exchange.is_throttled,
             }
         }
     }
@@ -277,12 +295,13 @@ impl Bucket for ObjectBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         let path = self.path("create", key)?;
         let client = self.client_with_key("create", key)?;
+        let n_bytes = bytes.len();
         let put = client.as_ref().unwrap_or(&self.single_try_client).put_opts(
             &path,
             PutPayload::from_bytes(bytes),
             PutMode::Create.into(),
         );
-        let (outcome, exchange) = self.send(put).await;
+        let (outcome, exchange) = self.upload(n_bytes, put).await;
         match outcome {
             Ok(_) => Ok(CreateOutcome::Created {
                 store_date: exchange.date,
@@ -305,9 +324,10 @@ impl Bucket for ObjectBucket {
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         let path = self.path("put", key)?;
         let client = self.client_with_key("put", key)?;
+        let n_bytes = bytes.len();
         let put = (client.as_ref().unwrap_or(&self.retrying_client))
             .put(&path, PutPayload::from_bytes(bytes));
-        let (outcome, exchange) = self.send(put).await;
+        let (outcome, exchange) = self.upload(n_bytes, put).await;
         outcome.map_err(|error| self.to_store_error("put", key, &error, exchange))?;
         if client.is_some() && !exchange.is_encrypted {
             let reason = "the store ignores the request to encrypt";

@@ -6,8 +6,10 @@ use super::{Attempts, Bucket, CreateOutcome, GetOutcome, StoreError};
 use crate::boxed;
 use crate::error::{Error, Result};
 
-/// Maximum attempts before the outcome of a create is declared unknown.
+/// Maximum attempts before the outcome of a create is declared unknown, without those that the store has throttled.
 const TRIES_MAX: u32 = 5;
+/// Maximum attempts of any kind. The time budget of a retry policy ends long before.
+const THROTTLED_TRIES_MAX: u32 = 1_000;
 
 /// The owner of the stored object.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +30,11 @@ pub enum Ownership {
 pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result<Ownership> {
     let mut unknown_outcome: Option<StoreError> = None;
     let mut attempts = Attempts::default();
-    for attempt in 0..TRIES_MAX {
+    let mut n_throttled = 0;
+    for attempt in 0..THROTTLED_TRIES_MAX {
+        if attempt - n_throttled >= TRIES_MAX {
+            break;
+        }
         let retry_after_ms = unknown_outcome
             .as_ref()
             .and_then(StoreError::retry_after_ms);
@@ -38,6 +44,12 @@ pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result
         match bucket.create(key, bytes.clone()).await {
             Ok(CreateOutcome::Created { .. }) => return Ok(Ownership::Ours),
             Ok(CreateOutcome::Exists) => {}
+            // A read would add to the load. The next create tells whether this one has taken effect.
+            Ok(CreateOutcome::Unknown(error)) if error.is_throttled() => {
+                n_throttled += 1;
+                unknown_outcome = Some(error);
+                continue;
+            }
             Ok(CreateOutcome::Unknown(error)) => unknown_outcome = Some(error),
             // This attempt was rejected, but an earlier one may still take effect.
             Err(error) => {

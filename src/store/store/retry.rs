@@ -1,4 +1,6 @@
 //! Retries idempotent operations: reads, listings, deletes and unconditional puts. Never retries a create.
+//!
+//! A throttled attempt counts against the time budget alone, since `pacing.rs` limits the load on the store.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -122,6 +124,7 @@ impl RetryLayer {
     {
         let start_ms = self.clock.monotonic_ms();
         let mut n_failed = 0;
+        let mut n_faults = 0;
         loop {
             let error = match attempt().await {
                 Err(error) if error.is_transient() => error,
@@ -134,8 +137,14 @@ impl RetryLayer {
             let wait_ms = self.wait_ms(n_failed, error.retry_after_ms());
             let spent_ms = self.clock.monotonic_ms().saturating_sub(start_ms);
             let is_in_time = spent_ms.saturating_add(wait_ms) <= self.policy.total_ms_max;
-            if n_failed >= self.policy.tries_max || !is_in_time || !self.credit.spend() {
+            if !is_in_time {
                 return Err(error);
+            }
+            if !error.is_throttled() {
+                n_faults += 1;
+                if n_faults >= self.policy.tries_max || !self.credit.spend() {
+                    return Err(error);
+                }
             }
             if wait_ms > 0 {
                 sleep_ms(wait_ms).await;

@@ -23,6 +23,16 @@ use crate::types::Timestamp;
 const UPLOAD_MS_PER_MIB: u64 = 1_000;
 /// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
 const KEY_WRITE_INTERVAL_MS: u64 = 1_000;
+/// The error codes by which S3, its key service and Azure ask for fewer requests.
+const THROTTLING_CODES: [&str; 6] = [
+    "SlowDown",
+    "Throttling",
+    "ThrottlingException",
+    "KMS.ThrottlingException",
+    "RequestLimitExceeded",
+    "ServerBusy",
+];
+
 /// The headers in which S3 and Azure name the version of an object.
 const VERSION_HEADERS: [&str; 2] = ["x-amz-version-id", "x-ms-version-id"];
 
@@ -37,13 +47,16 @@ impl Exchange {
             }
         });
         let is_rate_limited = status == 429 && method != Method::GET;
+        let is_throttled = status == 429 || THROTTLING_CODES.contains(&code);
         Self {
             is_sent: true,
+            is_throttled,
             status: Some(status),
             is_refusal: match status {
+                _ if is_throttled => false,
                 400 => code != "RequestTimeout",
                 404 => matches!(code, "NoSuchBucket" | "ContainerNotFound"),
-                408 | 429 => false,
+                408 => false,
                 _ => matches!(status, 300..=499 | 501),
             },
             is_key_refusal: false,

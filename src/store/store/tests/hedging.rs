@@ -6,23 +6,9 @@ use async_trait::async_trait;
 
 use super::super::hedge::HedgeLayer;
 use super::super::{Bucket, GetOutcome, Layer, StoreError};
-use super::{create, memory};
+use super::{VirtualClock, create, memory};
 use crate::runtime::clock::sleep_ms;
-use crate::types::{Clock, Timestamp};
-
-/// The time of a paused runtime.
-#[derive(Debug)]
-struct VirtualClock(tokio::time::Instant);
-
-impl Clock for VirtualClock {
-    fn now(&self) -> Timestamp {
-        Timestamp(0)
-    }
-
-    fn monotonic_ms(&self) -> u64 {
-        self.0.elapsed().as_millis() as u64
-    }
-}
+use crate::types::Clock;
 
 /// A bucket whose range reads take 10 ms, except one in `slow_every`, which takes a second.
 #[derive(Debug)]
@@ -55,8 +41,7 @@ async fn read(slow_every: u64, n_reads: u64, bytes: u64) -> (Vec<u64>, u64) {
         slow_every,
         n_reads: AtomicU64::new(0),
     });
-    #[allow(clippy::disallowed_methods)] // the runtime's clock is paused
-    let clock = Arc::new(VirtualClock(tokio::time::Instant::now()));
+    let clock = VirtualClock::start();
     let hedging = HedgeLayer::new(Arc::clone(&uneven) as Arc<dyn Bucket>, clock.clone());
     let mut latencies_ms = Vec::new();
     for _ in 0..n_reads {

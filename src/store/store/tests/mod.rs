@@ -21,6 +21,7 @@ mod providers;
 mod resolving;
 #[cfg(feature = "cloud")]
 mod responses;
+mod throttling;
 
 /// A counter as an RNG: unique and deterministic.
 #[derive(Debug, Default)]
@@ -42,6 +43,27 @@ impl Clock for TickingClock {
     }
     fn monotonic_ms(&self) -> u64 {
         self.0.fetch_add(5, Ordering::Relaxed)
+    }
+}
+
+/// The time of a paused runtime.
+#[derive(Debug)]
+struct VirtualClock(tokio::time::Instant);
+
+impl VirtualClock {
+    #[allow(clippy::disallowed_methods, reason = "the runtime's clock is paused")]
+    fn start() -> Arc<Self> {
+        Arc::new(Self(tokio::time::Instant::now()))
+    }
+}
+
+impl Clock for VirtualClock {
+    fn now(&self) -> Timestamp {
+        Timestamp(0)
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        self.0.elapsed().as_millis() as u64
     }
 }
 
