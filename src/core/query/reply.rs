@@ -138,6 +138,21 @@ pub struct Coverage {
     pub is_cached: bool,
     /// The work of embedding models, if any was called or a backfill has yet to complete the searched vectors.
     pub embedding: Option<EmbeddingUsage>,
+    /// The waits of the request.
+    pub waits: Waits,
+}
+
+/// The time that a request has waited, by cause, milliseconds. Waits with different causes may overlap.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Waits {
+    /// For a permit to run.
+    pub admission_ms: u64,
+    /// For the check of the log, and the effects of its newest entries.
+    pub log_ms: u64,
+    /// For a thread.
+    pub cpu_ms: u64,
+    /// For the object store or the disk cache.
+    pub store_ms: u64,
 }
 
 /// The data omitted from a degraded result.

@@ -9,12 +9,12 @@ use crate::error::Result;
 use crate::maintain;
 use crate::namespace::not_found;
 use crate::query::embed::{QueryVectors, lacks_vectors};
-use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult};
+use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult, Waits};
 use crate::query::request::{Query, QueryRequest};
 use crate::query::union::check_options;
 use crate::read::{self, Estimate, QueryRunner, union};
+use crate::runtime::{RequestTimes, Wait};
 use crate::store::count::RequestCounter;
-use crate::telemetry::Span;
 use crate::types::NamespaceName;
 
 impl Engine {
@@ -63,15 +63,19 @@ impl Engine {
             Attempt::from_outcome(namespace, self.shared.inspect_damage(response))
         };
         let response = async {
-            let _permit = Span::child("admission")
-                .scope(self.shared.query_state.admission.acquire(name))
-                .await?;
+            let times = RequestTimes::current()
+                .unwrap_or_else(|| RequestTimes::new(Arc::clone(&self.shared.clock)));
             // Include the cost of opening the namespace.
             let counter = RequestCounter::billed();
-            let response = match request.other_namespaces.is_empty() {
-                true => counter.scope(self.catalog.retry(name, attempt)).await,
-                false => counter.scope(self.run_union(name, request)).await,
+            let run = || async {
+                if request.other_namespaces.is_empty() {
+                    counter.scope(self.catalog.retry(name, attempt)).await
+                } else {
+                    counter.scope(self.run_union(name, request)).await
+                }
             };
+            let admitted_run = self.shared.query_state.admission.run(name, &times, run);
+            let response = RequestTimes::scope(Some(times.clone()), admitted_run).await;
             // The other namespaces count the query, and its own the costs too.
             for other in (request.other_namespaces.iter())
                 .filter(|other| *other != name)
@@ -89,7 +93,7 @@ impl Engine {
                 );
             }
             let mut response = response?;
-            record_costs(&mut response.coverage, &counter);
+            record_costs(&mut response.coverage, &counter, &times);
             Ok(response)
         }
         .await;
@@ -170,11 +174,17 @@ fn count_results(response: &QueryResponse) -> u64 {
     rows.sum::<usize>() as u64
 }
 
-fn record_costs(coverage: &mut Coverage, counter: &RequestCounter) {
+fn record_costs(coverage: &mut Coverage, counter: &RequestCounter, times: &RequestTimes) {
     let store = counter.snapshot();
     coverage.round_trips = store.waves;
     coverage.store_gets = store.requests();
     coverage.store_bytes = store.read_bytes;
     coverage.disk_bytes = store.disk_bytes;
     coverage.memory_bytes = store.memory_bytes;
+    coverage.waits = Waits {
+        admission_ms: times.waited_ms(Wait::Admission),
+        log_ms: times.waited_ms(Wait::Log),
+        cpu_ms: times.waited_ms(Wait::Cpu),
+        store_ms: times.waited_ms(Wait::Store),
+    };
 }

@@ -1,5 +1,7 @@
 //! Query responses, serialized directly from borrowed rows.
 
+use std::num::NonZeroU64;
+
 use serde::Serialize;
 
 use super::body::ResponseFormat;
@@ -173,6 +175,18 @@ pub(crate) struct Performance {
     segments_pruned: u64,
     /// Whether the result came from the result cache.
     result_cached: bool,
+    /// Milliseconds spent waiting for a permit to run, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    admission_wait_ms: Option<NonZeroU64>,
+    /// Milliseconds spent waiting for the check of the log, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log_wait_ms: Option<NonZeroU64>,
+    /// Milliseconds spent waiting for a thread, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpu_wait_ms: Option<NonZeroU64>,
+    /// Milliseconds spent waiting for the object store or the disk cache, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    store_wait_ms: Option<NonZeroU64>,
     #[serde(flatten)]
     embedding: EmbeddingPerformance,
 }
@@ -234,6 +248,10 @@ impl Performance {
             segments_searched: coverage.segments_searched,
             segments_pruned: coverage.segments_pruned,
             result_cached: coverage.is_cached,
+            admission_wait_ms: NonZeroU64::new(coverage.waits.admission_ms),
+            log_wait_ms: NonZeroU64::new(coverage.waits.log_ms),
+            cpu_wait_ms: NonZeroU64::new(coverage.waits.cpu_ms),
+            store_wait_ms: NonZeroU64::new(coverage.waits.store_ms),
             embedding: coverage.embedding.into(),
         }
     }

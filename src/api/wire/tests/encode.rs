@@ -129,6 +129,16 @@ fn query_response_encodes_to_the_expected_json() {
 }
 
 #[test]
+fn performance_names_only_the_waits_that_have_occurred() {
+    let mut reply = reply();
+    reply.coverage.waits.store_ms = 40;
+    let bytes = encode_query(&reply.into(), ResponseFormat::default(), 0).expect("encodes");
+    let response: serde_json::Value = serde_json::from_slice(&bytes).expect("JSON");
+    assert_eq!(response["performance"]["store_wait_ms"], 40);
+    assert_eq!(response["performance"].get("log_wait_ms"), None);
+}
+
+#[test]
 fn base64_vector_in_a_response_is_little_endian_f32() {
     let mut reply = reply();
     reply.rows[0].attributes = vec![("v".into(), Value::Vector(vec![1.0].into()))];

@@ -183,6 +183,7 @@ impl NodeState {
         let ledger = Arc::<Ledger>::default();
         let store_health = StoreHealth::default();
         let keys = Arc::<Keys>::default();
+        let store_kind = world.bucket.kind();
         // No other store takes a customer's key.
         let keyed_bucket: Arc<dyn Bucket> = match world.bucket.provider() {
             Some(Provider::S3) => Arc::new(NamespaceKeyLayer {
@@ -225,7 +226,7 @@ impl NodeState {
             tasks: Tasks::default(),
             fleet: OnceLock::new(),
             query_state: QueryState {
-                admission: Admission::new(&options),
+                admission: Admission::new(&options, store_kind),
                 results: ResultCache::new(options.result_cache_bytes, cache_metrics),
                 recall_sample: Arc::default(),
                 recall_floor: Arc::default(),

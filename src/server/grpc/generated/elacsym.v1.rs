@@ -765,6 +765,14 @@ pub struct Performance {
     pub result_cached: bool,
     #[prost(bool, tag = "13")]
     pub embedding_incomplete: bool,
+    #[prost(uint64, tag = "14")]
+    pub admission_wait_ms: u64,
+    #[prost(uint64, tag = "15")]
+    pub log_wait_ms: u64,
+    #[prost(uint64, tag = "16")]
+    pub cpu_wait_ms: u64,
+    #[prost(uint64, tag = "17")]
+    pub store_wait_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Degraded {

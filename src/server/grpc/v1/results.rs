@@ -59,6 +59,10 @@ pub(super) fn response_message(
             segments_searched: coverage.segments_searched,
             segments_pruned: coverage.segments_pruned,
             result_cached: coverage.is_cached,
+            admission_wait_ms: coverage.waits.admission_ms,
+            log_wait_ms: coverage.waits.log_ms,
+            cpu_wait_ms: coverage.waits.cpu_ms,
+            store_wait_ms: coverage.waits.store_ms,
             embedding_incomplete: coverage
                 .embedding
                 .as_ref()
