@@ -6,25 +6,28 @@
 //! with born <= s < dead. A view's chunks change only through later deletes, which it does not see, so readers take no
 //! lock.
 //!
+//! Readers wait while a commit is applied. So a writer may draft the chunks that its commit will form, and index them, beforehand.
+//!
 //! An id written or deleted in the tail shadows any row it has in a segment, so the tail records these ids in log order.
 //!
 //! Memory accounting covers the rows and all per-row overhead: both sequences, the id index and the list of touched ids
 //! (`weight.rs`).
 
-use std::any::Any;
-use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+mod chunk;
+#[cfg(test)]
+mod draft_tests;
+
+use std::sync::Arc;
 
 use arrow_array::{Array, ArrayRef, RecordBatch};
 
+pub use self::chunk::Chunk;
 use super::id_index::{IdIndex, IdLocation};
 use super::weight;
 use crate::error::{Error, Result};
 use crate::rows;
-use crate::types::lock::{Mutex, RwLock};
-use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limits};
+use crate::types::lock::RwLock;
+use crate::types::{DocId, IdRef, NamespaceSchema, WalSeq, limits};
 
 /// Chunks with at least this many rows are not merged: scans gain nothing from larger ones, large commits avoid a copy, and
 /// their text indexes and vector codes last until the flush.
@@ -32,231 +35,6 @@ const UNMERGED_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 8;
 
 /// The same with full-text search, since a query looks up each of its terms in every chunk.
 pub const UNMERGED_TEXT_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 2;
-
-/// The `delete_seqs` value of a live row.
-const NOT_DELETED: u64 = u64::MAX;
-
-/// A run of tail rows, in commit order.
-#[derive(Debug)]
-pub struct Chunk {
-    first_ordinal: u64,
-    rows: RecordBatch,
-    insert_seqs: InsertSeqs,
-    /// The insert sequence of the last row, and so the newest. Every read asks for it.
-    last_insert_seq: u64,
-    /// The delete sequence of each row; allocated on the first delete.
-    delete_seqs: OnceLock<Box<[AtomicU64]>>,
-    derived: Arc<DerivedData>,
-}
-
-/// The insert sequences of a chunk's rows.
-#[derive(Debug)]
-enum InsertSeqs {
-    /// All rows come from the same entry.
-    Uniform(u64),
-    PerRow(Box<[u64]>),
-}
-
-/// Text indexes and vector codes of a chunk, built lazily by readers.
-#[derive(Default)]
-struct DerivedData {
-    indexes: Mutex<BTreeMap<(AttrId, Analysis), Arc<dyn Any + Send + Sync>>>,
-    codes: Mutex<BTreeMap<AttrId, CodeSlot>>,
-    /// Total size of the indexes and codes.
-    bytes: AtomicU64,
-}
-
-/// The codes of one vector attribute, and the searches that had to do without them.
-#[derive(Default)]
-struct CodeSlot {
-    n_searches: u64,
-    codes: Option<Arc<dyn Any + Send + Sync>>,
-}
-
-impl fmt::Debug for DerivedData {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DerivedData").finish_non_exhaustive()
-    }
-}
-
-impl Chunk {
-    fn new(first_ordinal: u64, rows: RecordBatch, insert_seq: WalSeq) -> Self {
-        Self {
-            first_ordinal,
-            rows,
-            insert_seqs: InsertSeqs::Uniform(insert_seq.0),
-            last_insert_seq: insert_seq.0,
-            delete_seqs: OnceLock::new(),
-            derived: Arc::default(),
-        }
-    }
-
-    /// The documents, in the layout of the schema when they were written.
-    pub fn rows(&self) -> &RecordBatch {
-        &self.rows
-    }
-
-    /// Number of rows, including deleted ones.
-    pub fn len(&self) -> usize {
-        self.rows.num_rows()
-    }
-
-    /// Whether the chunk has no rows; never true in a tail.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Returns the text index for an attribute and analysis; the first caller builds it while others block. The index is
-    /// dropped with the chunk, and the size that `make` reports counts as tail memory. Errors: those of `make`.
-    pub fn derived<T: Any + Send + Sync>(
-        &self,
-        key: (AttrId, Analysis),
-        make: impl FnOnce() -> Result<(T, u64)>,
-    ) -> Result<Arc<T>> {
-        let mut indexes = self.derived.indexes.lock();
-        let cached_index = indexes.get(&key).map(Arc::clone);
-        if let Some(cached_index) =
-            cached_index.and_then(|cached_index| cached_index.downcast::<T>().ok())
-        {
-            return Ok(cached_index);
-        }
-        let (new_index, bytes) = make()?;
-        let new_index = Arc::new(new_index);
-        self.derived.bytes.fetch_add(bytes, Ordering::Relaxed);
-        indexes.insert(key, Arc::clone(&new_index) as Arc<dyn Any + Send + Sync>);
-        Ok(new_index)
-    }
-
-    /// The codes of a vector attribute, if a reader has made them.
-    pub fn codes<T: Any + Send + Sync>(&self, attr: AttrId) -> Option<Arc<T>> {
-        let codes = self.derived.codes.lock().get(&attr)?.codes.clone()?;
-        codes.downcast().ok()
-    }
-
-    /// Counts a search of a vector attribute without codes, and returns its number, from 1. No two callers get the same number, so
-    /// it can elect the one that makes the codes while the others go on.
-    pub fn count_search(&self, attr: AttrId) -> u64 {
-        let mut slots = self.derived.codes.lock();
-        let slot = slots.entry(attr).or_default();
-        slot.n_searches += 1;
-        slot.n_searches
-    }
-
-    /// Keeps the first codes made for a vector attribute. They are dropped with the chunk, and their `bytes` count as tail memory.
-    pub fn keep_codes<T: Any + Send + Sync>(&self, attr: AttrId, codes: T, bytes: u64) {
-        let mut slots = self.derived.codes.lock();
-        let slot = slots.entry(attr).or_default();
-        if slot.codes.is_none() {
-            slot.codes = Some(Arc::new(codes));
-            self.derived.bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
-    }
-
-    fn memory_bytes(&self) -> u64 {
-        let insert_seq_bytes = match &self.insert_seqs {
-            InsertSeqs::Uniform(_) => 0,
-            InsertSeqs::PerRow(seqs) => size_of_val::<[u64]>(seqs),
-        };
-        let delete_seq_bytes = self.delete_seqs.get().map_or(0, |_| self.dead_bytes());
-        (rows::memory_bytes(&self.rows) + insert_seq_bytes + delete_seq_bytes + size_of::<Self>())
-            as u64
-    }
-
-    /// Size of the `delete_seqs` array.
-    fn dead_bytes(&self) -> usize {
-        self.len() * size_of::<AtomicU64>()
-    }
-
-    /// The position of the entry that wrote a row.
-    #[inline]
-    pub fn born_at(&self, row: usize) -> u64 {
-        match &self.insert_seqs {
-            InsertSeqs::Uniform(seq) => *seq,
-            InsertSeqs::PerRow(seqs) => seqs[row],
-        }
-    }
-
-    #[inline]
-    fn dead_at(&self, row: usize) -> u64 {
-        let delete_seqs = self.delete_seqs.get();
-        delete_seqs.map_or(NOT_DELETED, |delete_seqs| {
-            delete_seqs[row].load(Ordering::Acquire)
-        })
-    }
-
-    /// Whether a view at `seq` sees the row.
-    #[inline]
-    pub fn is_visible(&self, row: usize, seq: WalSeq) -> bool {
-        row < self.len() && self.born_at(row) <= seq.0 && self.dead_at(row) > seq.0
-    }
-
-    /// Whether a view at `seq` is guaranteed to see all rows.
-    pub fn is_all_visible(&self, seq: WalSeq) -> bool {
-        self.delete_seqs.get().is_none() && self.last_insert_seq <= seq.0
-    }
-
-    /// The rows that a view at `seq` sees.
-    fn visible_rows(&self, seq: WalSeq) -> Vec<u32> {
-        let rows = (0..self.len()).filter(|row| self.is_visible(*row, seq));
-        rows.map(|row| row as u32).collect()
-    }
-
-    /// The live rows inserted after `seq`, as a chunk starting at `first_ordinal`; `None` if there are none.
-    fn inserted_after(&self, seq: WalSeq, first_ordinal: u64) -> Result<Option<Self>> {
-        let is_live_and_later = |row: &u32| {
-            let row = *row as usize;
-            self.born_at(row) > seq.0 && self.dead_at(row) == NOT_DELETED
-        };
-        let rows: Vec<u32> = (0..self.len() as u32).filter(is_live_and_later).collect();
-        let Some(last_row) = rows.last() else {
-            return Ok(None);
-        };
-        // Copy, because a slice would keep the whole batch alive.
-        let keeps_all_rows = rows.len() == self.len();
-        let batch = if keeps_all_rows {
-            self.rows.clone()
-        } else {
-            rows::take_rows(&self.rows, &rows)?
-        };
-        Ok(Some(Self {
-            first_ordinal,
-            rows: batch,
-            insert_seqs: InsertSeqs::PerRow(
-                rows.iter().map(|row| self.born_at(*row as usize)).collect(),
-            ),
-            last_insert_seq: self.born_at(*last_row as usize),
-            delete_seqs: OnceLock::new(),
-            derived: if keeps_all_rows {
-                Arc::clone(&self.derived)
-            } else {
-                Arc::default()
-            },
-        }))
-    }
-
-    fn merge(left: &Self, right: &Self, schema: &NamespaceSchema) -> Result<Self> {
-        let rows = rows::concat(&[left.rows.clone(), right.rows.clone()], schema)?;
-        let both_chunks = || [left, right].into_iter();
-        let all_rows =
-            || both_chunks().flat_map(|chunk| (0..chunk.len()).map(move |row| (chunk, row)));
-        let has_dead = both_chunks().any(|chunk| chunk.delete_seqs.get().is_some());
-        let delete_seq = |(chunk, row): (&Self, usize)| AtomicU64::new(chunk.dead_at(row));
-        Ok(Self {
-            first_ordinal: left.first_ordinal,
-            rows,
-            insert_seqs: InsertSeqs::PerRow(
-                all_rows().map(|(chunk, row)| chunk.born_at(row)).collect(),
-            ),
-            last_insert_seq: right.last_insert_seq,
-            delete_seqs: if has_dead {
-                OnceLock::from(all_rows().map(delete_seq).collect::<Box<[_]>>())
-            } else {
-                OnceLock::new()
-            },
-            derived: Arc::default(),
-        })
-    }
-}
 
 /// Ids written or deleted in the tail, in log order. Appended to while views share it.
 #[derive(Debug, Default)]
@@ -325,8 +103,8 @@ impl TailView {
             let rows = chunk.visible_rows(self.seq);
             let batch = match rows.len() {
                 0 => return Ok(None),
-                n if n == chunk.len() => chunk.rows.clone(),
-                _ => rows::take_rows(&chunk.rows, &rows)?,
+                n if n == chunk.len() => chunk.rows().clone(),
+                _ => rows::take_rows(chunk.rows(), &rows)?,
             };
             let seqs = rows.iter().map(|row| chunk.born_at(*row as usize));
             rows::with_seqs(&batch, seqs.collect()).map(Some)
@@ -346,6 +124,18 @@ pub struct Tail {
     live_bytes: u64,
     chunk_bytes: u64,
     touched_bytes: u64,
+    /// The ordinal from which rows belong to no claimed flush. No chunk is merged across it.
+    first_unclaimed_ordinal: u64,
+    draft: Option<Box<Draft>>,
+}
+
+/// The chunks that one write will form.
+#[derive(Debug)]
+struct Draft {
+    /// The write's own column, whose address identifies the write.
+    ids: ArrayRef,
+    schema: Arc<NamespaceSchema>,
+    chunks: Vec<Arc<Chunk>>,
 }
 
 impl Tail {
@@ -359,6 +149,7 @@ impl Tail {
         deletes: Option<&ArrayRef>,
         schema: &NamespaceSchema,
     ) -> Result<()> {
+        let draft = self.draft.take();
         if let Some(ids) = deletes {
             self.touched_bytes += self.touched.push(seq, ids)?;
             for row in 0..ids.len() {
@@ -370,23 +161,73 @@ impl Tail {
             }
         }
         let Some(batch) = upserts else { return Ok(()) };
-        let mut start = 0;
-        while start < batch.num_rows() {
-            let n = (batch.num_rows() - start).min(limits::CHUNK_ROWS_MAX);
-            self.push(seq, rows::align(&batch.slice(start, n), schema)?)?;
-            start += n;
+        let is_of_this_write = |draft: &Draft| {
+            Arc::ptr_eq(&draft.ids, rows::id_column(batch)) && *draft.schema == *schema
+        };
+        let drafts = match draft {
+            Some(draft) if is_of_this_write(&draft) => draft.chunks,
+            _ => Vec::new(),
+        };
+        for piece in pieces(batch) {
+            self.push(seq, rows::align(&piece, schema)?, &drafts)?;
         }
-        self.merge_small(schema)
+        self.merge_small(schema, &drafts)
     }
 
-    fn push(&mut self, seq: WalSeq, batch: RecordBatch) -> Result<()> {
+    /// The size of the rows in the chunks that a write of `upserts` would form.
+    pub fn draft_bytes(&self, upserts: &RecordBatch, schema: &NamespaceSchema) -> u64 {
+        let merged_chunks = self.chunks_to_merge(&self.chunks, upserts.num_rows(), schema);
+        let batches = merged_chunks.iter().map(|chunk| chunk.rows());
+        let bytes: usize = batches.chain([upserts]).map(rows::memory_bytes).sum();
+        bytes as u64
+    }
+
+    /// Forms the chunks that a write of `upserts` would. If that write is applied next, under the same schema, it takes their rows and
+    /// their indexes. Nothing else changes.
+    ///
+    /// Errors: `Corrupted` if the rows do not match the schema.
+    pub fn draft(
+        &mut self,
+        upserts: &RecordBatch,
+        schema: &Arc<NamespaceSchema>,
+    ) -> Result<Vec<Arc<Chunk>>> {
+        let mut merged_chunks = self.chunks_to_merge(&self.chunks, upserts.num_rows(), schema);
+        let mut ordinal = merged_chunks
+            .first()
+            .map_or(self.next_ordinal, |chunk| chunk.first_ordinal);
+        let mut chunks = Vec::new();
+        for piece in pieces(upserts) {
+            let earlier_chunks = std::mem::take(&mut merged_chunks).iter();
+            let mut batches = Vec::from_iter(earlier_chunks.map(|chunk| chunk.rows().clone()));
+            batches.push(piece);
+            let chunk = Chunk::new(ordinal, rows::concat(&batches, schema)?, WalSeq(0));
+            ordinal += chunk.len() as u64;
+            chunks.push(Arc::new(chunk));
+        }
+        self.draft = Some(Box::new(Draft {
+            ids: Arc::clone(rows::id_column(upserts)),
+            schema: Arc::clone(schema),
+            chunks: chunks.clone(),
+        }));
+        Ok(chunks)
+    }
+
+    /// Notes that a flush has claimed all rows so far. Later rows form chunks of their own, which outlast that flush with their indexes.
+    pub fn claim(&mut self) {
+        self.first_unclaimed_ordinal = self.next_ordinal;
+    }
+
+    fn push(&mut self, seq: WalSeq, batch: RecordBatch, drafts: &[Arc<Chunk>]) -> Result<()> {
         let first_ordinal = self.next_ordinal;
         self.next_ordinal += batch.num_rows() as u64;
         self.live_bytes += rows::logical_bytes(&batch);
         self.live_rows += batch.num_rows() as u64;
         let ids = Arc::clone(rows::id_column(&batch));
         self.touched_bytes += self.touched.push(seq, &ids)?;
-        let chunk = Chunk::new(first_ordinal, batch, seq);
+        let mut chunk = Chunk::new(first_ordinal, batch, seq);
+        if let Some(draft) = find_draft(drafts, first_ordinal, chunk.len()) {
+            chunk = chunk.with_contents_of(draft);
+        }
         self.chunk_bytes += chunk.memory_bytes();
         self.chunks.push(Arc::new(chunk));
         for row in 0..ids.len() {
@@ -409,16 +250,8 @@ impl Tail {
         else {
             return;
         };
-        let bytes = rows::row_bytes(&chunk.rows, row);
-        if chunk.delete_seqs.get().is_none() {
-            self.chunk_bytes += chunk.dead_bytes() as u64;
-        }
-        let all_live = || {
-            (0..chunk.len())
-                .map(|_| AtomicU64::new(NOT_DELETED))
-                .collect()
-        };
-        chunk.delete_seqs.get_or_init(all_live)[row].store(seq.0, Ordering::Release);
+        let bytes = rows::row_bytes(chunk.rows(), row);
+        self.chunk_bytes += chunk.delete(row, seq);
         self.live_bytes = self.live_bytes.saturating_sub(bytes);
         self.live_rows = self.live_rows.saturating_sub(1);
     }
@@ -436,44 +269,78 @@ impl Tail {
         for chunk in &old_tail.chunks {
             if let Some(chunk) = chunk.inserted_after(up_to, self.next_ordinal)? {
                 self.adopt_chunk(chunk);
-                self.merge_small(schema)?;
+                self.merge_small(schema, &[])?;
             }
         }
         Ok(())
     }
 
     fn adopt_chunk(&mut self, chunk: Chunk) {
+        let chunk = Arc::new(chunk);
         self.next_ordinal += chunk.len() as u64;
         self.chunk_bytes += chunk.memory_bytes();
-        self.live_rows += chunk.len() as u64;
-        self.live_bytes += rows::logical_bytes(&chunk.rows);
-        let (ids, first_ordinal) = (
-            Arc::clone(rows::id_column(&chunk.rows)),
-            chunk.first_ordinal,
-        );
-        self.chunks.push(Arc::new(chunk));
-        for row in 0..ids.len() {
-            self.index_row(&ids, row, first_ordinal);
+        self.live_bytes += rows::logical_bytes(chunk.rows());
+        self.chunks.push(Arc::clone(&chunk));
+        for row in 0..chunk.len() {
+            if chunk.is_live(row) {
+                self.live_rows += 1;
+                self.index_row(rows::id_column(chunk.rows()), row, chunk.first_ordinal);
+            } else {
+                let bytes = rows::row_bytes(chunk.rows(), row);
+                self.live_bytes = self.live_bytes.saturating_sub(bytes);
+            }
         }
     }
 
-    fn merge_small(&mut self, schema: &NamespaceSchema) -> Result<()> {
+    /// The last of `earlier_chunks`, with which a following chunk of `n_rows` is merged.
+    fn chunks_to_merge<'a>(
+        &self,
+        earlier_chunks: &'a [Arc<Chunk>],
+        mut n_rows: usize,
+        schema: &NamespaceSchema,
+    ) -> &'a [Arc<Chunk>] {
         let unmerged_rows_min = match schema.texts().next() {
             Some(_) => UNMERGED_TEXT_CHUNK_ROWS_MIN,
             None => UNMERGED_CHUNK_ROWS_MIN,
         };
-        while let [.., left, right] = self.chunks.as_slice() {
-            let fits_chunk = left.len() + right.len() <= limits::CHUNK_ROWS_MAX;
-            if left.len() > right.len() || left.len() >= unmerged_rows_min || !fits_chunk {
+        let mut first = earlier_chunks.len();
+        for left in earlier_chunks.iter().rev() {
+            let is_merged = left.len() <= n_rows
+                && left.len() < unmerged_rows_min
+                && left.len() + n_rows <= limits::CHUNK_ROWS_MAX
+                && left.first_ordinal >= self.first_unclaimed_ordinal;
+            if !is_merged {
                 break;
             }
-            let merged_chunk = Chunk::merge(left, right, schema)?;
-            let old_bytes = left.memory_bytes() + right.memory_bytes();
-            self.chunk_bytes =
-                (self.chunk_bytes + merged_chunk.memory_bytes()).saturating_sub(old_bytes);
-            self.chunks.truncate(self.chunks.len() - 2);
-            self.chunks.push(Arc::new(merged_chunk));
+            n_rows += left.len();
+            first -= 1;
         }
+        &earlier_chunks[first..]
+    }
+
+    /// Merges the last chunk with its small neighbours.
+    fn merge_small(&mut self, schema: &NamespaceSchema, drafts: &[Arc<Chunk>]) -> Result<()> {
+        let Some((last_chunk, earlier_chunks)) = self.chunks.split_last() else {
+            return Ok(());
+        };
+        let neighbours = self.chunks_to_merge(earlier_chunks, last_chunk.len(), schema);
+        let Some(first_ordinal) = neighbours.first().map(|chunk| chunk.first_ordinal) else {
+            return Ok(());
+        };
+        let parts = Vec::from_iter(neighbours.iter().chain([last_chunk]).map(Arc::as_ref));
+        let n_rows = parts.iter().map(|chunk| chunk.len()).sum();
+        let merged_chunk = if let Some(draft) = find_draft(drafts, first_ordinal, n_rows) {
+            Chunk::join(first_ordinal, &parts, draft.rows().clone()).with_contents_of(draft)
+        } else {
+            let batches = Vec::from_iter(parts.iter().map(|chunk| chunk.rows().clone()));
+            Chunk::join(first_ordinal, &parts, rows::concat(&batches, schema)?)
+        };
+        let old_bytes = parts.iter().map(|chunk| chunk.memory_bytes()).sum();
+        self.chunk_bytes =
+            (self.chunk_bytes + merged_chunk.memory_bytes()).saturating_sub(old_bytes);
+        let n_kept = self.chunks.len() - parts.len();
+        self.chunks.truncate(n_kept);
+        self.chunks.push(Arc::new(merged_chunk));
         Ok(())
     }
 
@@ -488,7 +355,7 @@ impl Tail {
             Some(IdLocation::Deleted(_)) => Ok(TailLookup::Deleted),
             Some(IdLocation::Row(ordinal)) => match locate(&self.chunks, ordinal) {
                 Some((chunk, row)) => {
-                    rows::take_rows(&chunk.rows, &[row as u32]).map(TailLookup::Document)
+                    rows::take_rows(chunk.rows(), &[row as u32]).map(TailLookup::Document)
                 }
                 None => Err(Error::internal("a row of the tail is not in its chunk")),
             },
@@ -514,10 +381,23 @@ impl Tail {
 
     /// Memory usage in bytes: rows, per-row overhead, text indexes, vector codes and the id index.
     pub fn memory_bytes(&self) -> u64 {
-        let index_bytes = |chunk: &Arc<Chunk>| chunk.derived.bytes.load(Ordering::Relaxed);
-        let index_bytes: u64 = self.chunks.iter().map(index_bytes).sum();
+        let index_bytes: u64 = self.chunks.iter().map(|chunk| chunk.derived_bytes()).sum();
         self.chunk_bytes + index_bytes + self.touched_bytes + self.id_index.memory_bytes()
     }
+}
+
+/// Cuts the rows of a write to the size of chunks.
+fn pieces(batch: &RecordBatch) -> impl Iterator<Item = RecordBatch> {
+    let starts = (0..batch.num_rows()).step_by(limits::CHUNK_ROWS_MAX);
+    starts.map(|start| {
+        let n_rows = (batch.num_rows() - start).min(limits::CHUNK_ROWS_MAX);
+        batch.slice(start, n_rows)
+    })
+}
+
+fn find_draft(drafts: &[Arc<Chunk>], first_ordinal: u64, n_rows: usize) -> Option<&Chunk> {
+    let mut drafts = drafts.iter().map(Arc::as_ref);
+    drafts.find(|draft| draft.first_ordinal == first_ordinal && draft.len() == n_rows)
 }
 
 /// Resolves an ordinal to its chunk and the row within it.
@@ -530,7 +410,7 @@ fn locate(chunks: &[Arc<Chunk>], ordinal: u64) -> Option<(&Arc<Chunk>, usize)> {
 
 fn has_id(chunks: &[Arc<Chunk>], ordinal: u64, id: IdRef<'_>) -> bool {
     locate(chunks, ordinal)
-        .is_some_and(|(chunk, row)| rows::id_ref_at(rows::id_column(&chunk.rows), row) == id)
+        .is_some_and(|(chunk, row)| rows::id_ref_at(rows::id_column(chunk.rows()), row) == id)
 }
 
 #[cfg(test)]

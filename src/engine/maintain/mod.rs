@@ -22,7 +22,6 @@ mod replayed;
 mod segment_claims;
 mod snapshot;
 mod suspects;
-mod tail_text;
 mod truncate;
 mod upload;
 mod vector_index;
@@ -32,7 +31,6 @@ use std::sync::Arc;
 use self::compact::{consider_compaction, consider_compaction_later};
 use self::flush::{consider_flush, consider_flush_on_read};
 use self::index_build::consider_index_build;
-use self::tail_text::consider_tail_text;
 use self::vector_index::consider_vector_index;
 use crate::namespace::{DueAfterCommit, DueOnRead, Namespace, View};
 
@@ -80,7 +78,6 @@ pub(crate) fn after_commit(namespace: &Arc<Namespace>, due_work: DueAfterCommit)
     if due_work.deletes {
         namespace.spawn_delete_lookup(Arc::clone(&view));
     }
-    consider_tail_text(namespace, &view);
     start_upkeep(namespace, &view);
     if due_work.manifest {
         // A manifest only shortens the next open, so the commit does not wait for it.

@@ -63,6 +63,7 @@ impl LogGuard<'_> {
         let began_us = namespace.shared.clock.monotonic_us();
         let (from_seq, anchor) = (log.state.seq.next(), log.state.anchor());
         let slot = log.state.next_slot();
+        let running_append = namespace.own_appends.begin();
         let append_status = namespace
             .wal
             .append(&log.state, &mut body, &mut log.proof)
@@ -99,6 +100,8 @@ impl LogGuard<'_> {
                     // next use.
                     let (namespace, error) = (&namespace.name, error.chain());
                     tracing::error!(%namespace, seq = %header.seq, error, "failed to apply commit in memory");
+                } else {
+                    running_append.mark_published();
                 }
                 AppendAttempt::Committed(header.seq, apply_outcome)
             }
@@ -127,6 +130,7 @@ impl LogGuard<'_> {
                 return Err(error);
             }
         };
+        drop(running_append);
         let leaves_work = may_leave_work && matches!(attempt, AppendAttempt::Committed(..));
         if leaves_work {
             namespace.note_long_work();

@@ -59,6 +59,16 @@ impl DeleteCache {
         }
     }
 
+    /// Forgets the deletions that a flush has committed. The later ones stay, or the next query would look up the whole tail again.
+    pub(super) fn advance_to(&mut self, flushed_seq: WalSeq) {
+        self.flushed_seq = flushed_seq;
+        self.resolved_seqs.retain(|_, seq| *seq > flushed_seq);
+        for pending_deletes in self.pending_deletes.values_mut() {
+            pending_deletes.retain(|(_, seq)| *seq > flushed_seq);
+        }
+        self.newest_masks.clear();
+    }
+
     pub(super) fn retain_segments(&mut self, live_segments: &[Arc<Segment>]) {
         let is_live = |id: &SegmentId| live_segments.iter().any(|segment| segment.id == *id);
         self.committed_bitmaps.retain(|id, _| is_live(id));

@@ -125,7 +125,7 @@ impl Namespace {
         // Take the cache, so that a failure or cancellation leaves no partial result in it.
         let mut cache = std::mem::take(&mut *guard);
         if cache.flushed_seq < view.state.flushed_seq {
-            cache = cache.with_flushed_seq(view.state.flushed_seq);
+            cache.advance_to(view.state.flushed_seq);
         }
         // Queries wait for the lock, also if a flush or a write holds it.
         WorkClass::Query

@@ -23,6 +23,7 @@ use crate::lsm::state::Lifecycle;
 use crate::query::request::Consistency;
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::defer::after_ready_tasks;
+use crate::runtime::{RequestTimes, Wait};
 use crate::store::StoreKind;
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
@@ -80,6 +81,7 @@ impl Namespace {
     pub(crate) async fn current_view(self: &Arc<Self>) -> Result<Arc<View>> {
         self.check_key().await?;
         let span = Span::child("log.check");
+        let _wait = Wait::Log.begin();
         let is_local = self.shared.bucket.kind() == StoreKind::Local;
         let round = self.next_round(is_local.then(|| thread::current().id()));
         if is_local && self.probe.expects_readers() {
@@ -142,7 +144,9 @@ impl Namespace {
             begins.store(true, Ordering::SeqCst);
             namespace.probe_once().await.map_err(Arc::new)
         };
-        let round = async move { counter.scope(probe).await }.boxed().shared();
+        // Each reader counts its own wait, whichever of them polls the probe.
+        let round = RequestTimes::scope(None, counter.scope(probe));
+        let round = round.boxed().shared();
         // A probe holds a reference to its flag until it ends.
         probes.retain(|last_round| {
             last_round.thread != thread && Arc::strong_count(&last_round.has_begun) > 1
@@ -157,17 +161,32 @@ impl Namespace {
 
     async fn probe_once(self: &Arc<Self>) -> Result<Arc<View>> {
         let began_ms = self.shared.clock.monotonic_ms();
-        let view = self.view();
-        if self.is_stopped() {
-            return self.refresh_detached().await;
+        let last_earlier_append = self.own_appends.progress().begun;
+        while !self.is_stopped() {
+            let published = self.own_appends.progress().published;
+            let view = self.view();
+            if let ProbeOutcome::Current { proof } =
+                self.wal.probe(view.probe, view.proof()).await?
+            {
+                view.renew(proof);
+                self.mark_proven(began_ms);
+                return Ok(view);
+            }
+            // The new slot may be this node's own. The log's lock would make the readers wait for the next commit too.
+            if self.own_appends.progress().published == published {
+                self.own_appends.wait_for_running().await;
+            }
+            let newest_published = self.own_appends.progress().published;
+            if newest_published > last_earlier_append {
+                self.mark_proven(began_ms);
+                return Ok(self.view());
+            }
+            // Only one earlier append can have been running, so there are at most two probes.
+            if newest_published == published {
+                break;
+            }
         }
-        if let ProbeOutcome::Current { proof } = self.wal.probe(view.probe, view.proof()).await? {
-            view.renew(proof);
-            self.mark_proven(began_ms);
-            return Ok(view);
-        }
-        // The log has new slots, or was truncated under this view. An in-flight commit on this node holds the lock and publishes
-        // before releasing it.
+        // Another node has written, or the log was truncated under this view.
         self.refresh_detached().await
     }
 

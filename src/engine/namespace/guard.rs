@@ -58,11 +58,11 @@ impl LogGuard<'_> {
     /// Lends the log to `work` on the compute pool.
     pub(crate) async fn compute<T: Send + 'static>(
         &mut self,
-        work: impl FnOnce(&Log) -> T + Send + 'static,
+        work: impl FnOnce(&mut Log) -> T + Send + 'static,
     ) -> Result<T> {
-        let log = self.take().await?;
+        let mut log = self.take().await?;
         let pool = &self.namespace.shared.compute;
-        let (result, log) = pool.run(move || (work(&log), log)).await?;
+        let (result, log) = pool.run(move || (work(&mut log), log)).await?;
         self.keep(log);
         Ok(result)
     }

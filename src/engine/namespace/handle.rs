@@ -10,12 +10,14 @@ use super::bookkeeping::{Activity, CachedThesaurus, DelegatedJobs, MeasuredSegme
 use super::contention::Contention;
 use super::delete_cache::DeletedRows;
 use super::dirty_notes::DirtyTracker;
-use super::jobs::{Builder, Collector, Compactor, Flusher, TailTexts, VectorBuilder};
+use super::jobs::{Builder, Collector, Compactor, Flusher, VectorBuilder};
 use super::log::Log;
 use super::node::Account;
 use super::node::NodeState;
+use super::own_appends::OwnAppends;
 use super::probe_rounds::ProbeRounds;
 use super::queue::CommitQueue;
+use super::searches::RecentSearches;
 use super::view::View;
 use crate::ThreadSafe;
 use crate::fleet::Balance;
@@ -43,11 +45,12 @@ pub(crate) struct Namespace {
     pub(super) delegated_jobs: DelegatedJobs,
     pub(super) balance: Mutex<Balance>,
     pub(super) probe: ProbeRounds,
+    pub(super) own_appends: OwnAppends,
     pub(super) deletes: DeletedRows,
     pub(super) measured_segments: MeasuredSegments,
     pub(super) thesaurus: CachedThesaurus,
     pub(crate) flusher: Flusher,
-    pub(crate) tail_texts: TailTexts,
+    pub(crate) searches: RecentSearches,
     pub(crate) builder: Builder,
     pub(crate) vector_builder: VectorBuilder,
     pub(crate) compactor: Compactor,
@@ -91,11 +94,12 @@ impl Namespace {
             delegated_jobs: DelegatedJobs::default(),
             balance: Mutex::default(),
             probe: ProbeRounds::default(),
+            own_appends: OwnAppends::default(),
             deletes: DeletedRows::default(),
             measured_segments: MeasuredSegments::default(),
             thesaurus: CachedThesaurus::default(),
             flusher: Flusher::default(),
-            tail_texts: TailTexts::default(),
+            searches: RecentSearches::default(),
             builder: Builder::default(),
             vector_builder: VectorBuilder::default(),
             compactor: Compactor::default(),

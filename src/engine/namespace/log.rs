@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::format::Slot;
+use crate::lsm::entry::ClaimKind;
 use crate::lsm::{ApplyOutcome, Entry, State, Tail};
 use crate::wal::Proof;
 
@@ -46,6 +47,10 @@ impl Log {
                     slot.effects.deletes.as_ref(),
                     schema,
                 )?,
+                Entry::Claim {
+                    claim: ClaimKind::Flush,
+                    ..
+                } => self.tail.claim(),
                 Entry::Flush { up_to, .. } => self.tail.forget(*up_to, schema)?,
                 Entry::Restore { .. } => self.tail = Tail::default(),
                 _ => {}

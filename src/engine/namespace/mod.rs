@@ -5,7 +5,7 @@
 
 mod append;
 mod bookkeeping;
-mod chunk_text;
+mod chunk_indexes;
 mod contention;
 mod delete_cache;
 mod deletes;
@@ -26,12 +26,14 @@ mod merge_debt;
 mod node;
 mod open;
 mod options;
+mod own_appends;
 mod past;
 mod past_views;
 mod prefetch;
 mod probe_rounds;
 mod queue;
 mod results;
+mod searches;
 mod sharing;
 mod sizes;
 mod speculate;
@@ -42,7 +44,7 @@ mod view;
 mod visibility;
 
 pub(crate) use self::append::{AppendAttempt, ensure_effective};
-pub(crate) use self::chunk_text::ChunkText;
+pub(crate) use self::chunk_indexes::{CODED_DIMS_MIN, CODED_ROWS_MIN, ChunkText, encode_vectors};
 pub(crate) use self::deletes::SegmentDeletes;
 pub(crate) use self::dirty::flushed_seq_if_dirty;
 pub use self::dirty_notes::DirtyNote;

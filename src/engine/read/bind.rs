@@ -17,7 +17,7 @@ use crate::query::stage::{RankingStage, result_query};
 use crate::query::tiers::Tiers;
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
 use crate::runtime::ComputePool;
-use crate::types::{NamespaceSchema, limits};
+use crate::types::{AttrId, NamespaceSchema, limits};
 
 /// The most that is bound on the event loop, which is about a millisecond of work: the memory of the subqueries, and the bytes of a
 /// search box times its fields.
@@ -193,6 +193,21 @@ impl BoundSubquery {
             filter.columns(&mut needed_attrs);
         }
         needed_attrs
+    }
+
+    /// The attribute that the subquery searches by `ANN`.
+    pub(super) fn ann_attribute(&self) -> Option<AttrId> {
+        let Self::Rows(query) = self else {
+            return None;
+        };
+        match query.rank {
+            BoundRank::Vector {
+                attribute,
+                exact: false,
+                ..
+            } => Some(attribute),
+            _ => None,
+        }
     }
 
     /// The filter that selects rows; a recall measurement has its own searches.

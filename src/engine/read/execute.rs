@@ -287,15 +287,14 @@ async fn run_subquery(
     subquery: &PreparedSubquery<'_>,
 ) -> Result<SubqueryOutput<SubqueryResult>> {
     let bound = &subquery.bound;
+    let span = Span::child("search");
+    let began_us = namespace.shared.clock.monotonic_us();
+    let now_ms = began_us / 1_000;
+    namespace.searches.note(bound.ann_attribute(), now_ms);
     if source.schema.texts().next().is_some() {
-        let (attrs, now_ms) = (
-            bound.indexed_attributes().texts,
-            namespace.shared.clock.monotonic_ms(),
-        );
-        let searches = attrs.into_iter().map(|attr| (attr, now_ms));
-        namespace.tail_texts.searched_ms.lock().extend(searches);
+        let text_attrs = bound.indexed_attributes().texts;
+        namespace.searches.note(text_attrs, now_ms);
     }
-    let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
     let output = match bound {
         BoundSubquery::Rows(bound) if subquery.stage.is_some() || source.name.is_some() => {
             let Subquery::Rows(query) = &*subquery.plain else {

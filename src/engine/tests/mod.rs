@@ -40,6 +40,7 @@ mod live_masks;
 mod lives;
 mod marks;
 mod opening;
+mod own_commits;
 mod pages;
 mod questions;
 mod repair;

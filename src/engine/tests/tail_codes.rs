@@ -98,10 +98,13 @@ async fn only_a_large_often_searched_tail_gets_vector_codes_and_writes_keep_them
         let query = nearest(seed, exact, None);
         work(&engine, query).await.codes
     };
-    write(&engine, "[128]f32", metric, 0..ROWS / 2).await;
+    let small = engine_on(memory(), 1);
+    write(&small, "[128]f32", metric, 0..ROWS / 2).await;
     for seed in 0..6 {
-        assert_eq!(n_codes(seed, false).await, 0, "a small tail");
+        let work = work(&small, nearest(seed, false, None)).await;
+        assert_eq!(work.codes, 0, "a small tail");
     }
+    write(&engine, "[128]f32", metric, 0..ROWS / 2).await;
     write(&engine, "[128]f32", metric, ROWS / 2..ROWS).await;
     for seed in 0..3 {
         assert_eq!(n_codes(seed, false).await, 0, "search {seed}");
@@ -152,4 +155,24 @@ async fn coded_tail_of_small_writes_beside_rows_older_than_the_attribute_returns
         }
     }
     assert!(work(&engine, nearest(0, false, None)).await.codes > ROWS / 2);
+}
+
+#[tokio::test]
+async fn write_encodes_its_vectors_before_the_commit_only_while_they_are_searched() {
+    for is_searched in [true, false] {
+        let engine = engine_on(memory(), 1);
+        write(&engine, "[128]f32", DistanceMetric::Cosine, 0..ROWS).await;
+        if is_searched {
+            work(&engine, nearest(1, false, None)).await;
+        }
+        write(
+            &engine,
+            "[128]f32",
+            DistanceMetric::Cosine,
+            ROWS..ROWS + 700,
+        )
+        .await;
+        let n_codes = work(&engine, nearest(2, false, None)).await.codes;
+        assert_eq!(n_codes, if is_searched { 700 } else { 0 });
+    }
 }

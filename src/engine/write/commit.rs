@@ -6,6 +6,7 @@ use super::forward::seek_approval;
 use super::gather::gather;
 use super::group::{self, Disposition, Group, Outcomes};
 use super::quota::exceeds_storage;
+use super::tail_indexes;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::Id16;
 use crate::maintain;
@@ -68,7 +69,7 @@ pub(super) async fn commit_group(
         let group = if is_small {
             work(log)
         } else {
-            guard.compute(work).await?
+            guard.compute(|log| work(log)).await?
         };
         let Group {
             dispositions,
@@ -94,6 +95,11 @@ pub(super) async fn commit_group(
         let Some(commit) = commit else {
             return Ok(group::outcomes(dispositions, WalSeq(0)));
         };
+        if let Some(upserts) = &commit.effects.upserts
+            && tail_indexes::is_large(guard.get().await?, upserts)
+        {
+            tail_indexes::prepare(namespace, guard, upserts.clone()).await?;
+        }
         let withdrawn = seek_approval(replies, &dispositions, seq, batch).await;
         if !withdrawn.is_empty() {
             // The other requests have seen the effects of these, so they are deferred.

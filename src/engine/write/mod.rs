@@ -25,6 +25,7 @@ mod quota;
 pub(crate) mod rehearsal;
 mod replace;
 mod stage;
+mod tail_indexes;
 #[cfg(test)]
 mod tests;
 mod vectors;

@@ -67,7 +67,7 @@ async fn evaluate(
     let log = guard.get_live().await?;
     let mut inputs = gather(namespace, log, std::slice::from_ref(request), basis).await?;
     let request = request.clone();
-    let work = move |log: &Log| {
+    let work = move |log: &mut Log| {
         let bound_write = inputs.bound_write.take();
         let mut draft = Draft::new(&log.state, &log.tail, &inputs, bound_write);
         if let Disposition::Refused(error) = draft.add(&request) {

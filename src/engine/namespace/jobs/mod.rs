@@ -5,14 +5,13 @@ mod claims;
 mod merges;
 mod suspects;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use tokio::sync::Mutex as AsyncMutex;
 
 use self::backoff::Backoff;
 use self::suspects::Suspects;
-use crate::types::AttrId;
 use crate::types::lock::Mutex;
 
 pub(crate) use self::backoff::BackgroundJob;
@@ -38,14 +37,6 @@ pub(crate) struct Flusher {
     /// Backoff after a failed flush.
     pub(crate) backoff: Backoff,
     pub(crate) claims: Mutex<Claims>,
-}
-
-/// This node's state of the text indexes of a namespace's tail.
-#[derive(Debug, Default)]
-pub(crate) struct TailTexts {
-    /// The last search of each attribute, in monotonic milliseconds.
-    pub(crate) searched_ms: Mutex<BTreeMap<AttrId, u64>>,
-    pub(crate) is_indexing: AtomicBool,
 }
 
 /// This node's index build state for a namespace.

@@ -11,6 +11,7 @@ use super::{INLINE_SCAN_BYTES, by_text, tiers};
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::lsm::{Chunk, TailView};
+use crate::namespace::{CODED_DIMS_MIN, CODED_ROWS_MIN, encode_vectors};
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::read::source::{RowAddress, Source};
@@ -21,10 +22,7 @@ use crate::vector::{FlatCandidate, FlatCodes, FlatQuery, PreparedQuery, TopK, ke
 
 /// Rows whose vectors are converted together, sized to stay in the CPU cache.
 const BLOCK_ROWS: usize = 256;
-/// Chunks with fewer rows or dimensions are scanned about as fast without codes.
-const CODED_ROWS_MIN: usize = 128;
-const CODED_DIMS_MIN: usize = 32;
-/// Vector components in such chunks from which a tail gets codes: 512 KiB as `f32`. With any element type, that is too much for
+/// Vector components in the chunks that are worth codes, from which a tail gets codes: 512 KiB as `f32`. With any element type, that is too much for
 /// `run_sized` to run inline, so codes are never made on the event loop.
 const CODED_TAIL_COMPONENTS_MIN: usize = 128 << 10;
 /// The search of a chunk that makes its codes. They cost several exact scans, which a short-lived chunk would not repay.
@@ -339,20 +337,12 @@ impl<'a> VectorScan<'a> {
         // The limit on rows spreads the encoding of a long tail over several queries.
         if codes.is_none()
             && self.n_encoded_rows < limits::CHUNK_ROWS_MAX
-            && let Some(vectors) = self.vectors(position)?
+            && self.vectors(position)?.is_some()
             && chunk.count_search(attribute) == ENCODING_SEARCH
         {
             self.n_encoded_rows += chunk.len();
-            let null_rows = rows::vector_nulls(chunk.rows(), attribute);
-            let new_codes = FlatCodes::new(metric, dims, chunk.len(), |row, vector| {
-                vectors.read(row, vector);
-                null_rows.is_none_or(|nulls| nulls.is_valid(row))
-            });
-            if let Some(new_codes) = new_codes {
-                let bytes = new_codes.memory_bytes() as u64;
-                chunk.keep_codes(attribute, new_codes, bytes);
-                codes = chunk.codes(attribute);
-            }
+            encode_vectors(chunk, attribute, metric);
+            codes = chunk.codes(attribute);
         }
         Ok(codes.filter(|codes| codes.metric() == metric && codes.dims() == dims))
     }
