@@ -278,7 +278,8 @@ impl UndoRun<'_> {
                         fold.is_purged = true;
                         continue;
                     }
-                    fold.is_purged = false;
+                    // An earlier undo records a purged version that it cannot store again as a delete.
+                    fold.is_purged &= step.undo().is_some() && edit.fields.is_none();
                     held_bytes += edit.fields.as_ref().map_or(0, fields_bytes);
                     held_bytes =
                         held_bytes.saturating_sub(fold.revert.actual().map_or(0, fields_bytes));

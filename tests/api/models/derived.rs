@@ -403,3 +403,21 @@ async fn texts_that_a_complete_backfill_lacks_are_found_by_fsck_and_embedded_aft
         assert_eq!(check(&rig, true, false).await, []);
     }
 }
+
+#[tokio::test]
+async fn document_purged_before_a_backfill_refuses_no_undo_however_often_that_is_repeated() {
+    let (rig, _provider) = start().await;
+    let row = |id| json!({"id": id, "text": format!("t{id}"), "p": 1});
+    let patch = |id| json!({"id": id, "p": 2});
+    let since = rig.write(json!({"upsert_rows": [row(1), row(2)]})).await;
+    let until = rig.write(json!({"patch_rows": [patch(1), patch(2)]})).await;
+    rig.post("documents/1/soft-delete").await;
+    rig.clock.advance_ms(1_000);
+    assert_includes(&rig.post("compact").await, json!({"purged_count": 1}));
+    embed(&rig, "t", "embed_text", MODEL).await;
+    let undo = json!({"since": {"seq": since["seq"]}, "until": {"seq": until["seq"]}});
+    for _ in 0..3 {
+        rig.ok("POST", "undo", undo.clone()).await;
+        assert_eq!(prices(&rig).await, json!([[2, 1]]));
+    }
+}
