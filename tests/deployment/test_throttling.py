@@ -11,8 +11,8 @@ import pytest
 from proxy import RateLimit, error
 
 DIMENSIONS = 256
-# Low enough for the proxy to exceed on a slow machine.
-REQUESTS_PER_SECOND = 150
+# The queries share most reads of so small a namespace, and send under a hundred requests together.
+REQUESTS_PER_SECOND = 20
 
 
 @pytest.mark.parametrize("status, code", [(503, "SlowDown"), (400, "ThrottlingException"), (429, "")])
