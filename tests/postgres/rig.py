@@ -127,6 +127,13 @@ class Rig:
         rows = self.sql("select pubname from pg_publication union all select slot_name from pg_replication_slots")
         return [name for (name,) in rows]
 
+    def triggers_and_schemas(self):
+        names = "select evtname from pg_event_trigger union all select nspname from pg_namespace"
+        return [name for (name,) in self.sql(names) if name.startswith("elacsym")]
+
+    def drop_trigger(self):
+        self.sql(f"drop schema {self.triggers_and_schemas()[0]} cascade")
+
     def cursor(self, name="items"):
         return json.loads(self.get(f"/v2/namespaces/{name}/metadata")["positions"]["postgres"]["cursor"])
 

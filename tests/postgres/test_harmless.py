@@ -66,7 +66,7 @@ def test_table_that_loses_its_identity_is_released_and_followed_again_once_mende
         migrations += [(f"{VIRTUAL}; alter table low replica identity full", "virtual", "alter table items drop size")]
     for number, (migration, advice, mend) in enumerate(migrations):
         rig.sql(migration)
-        eventually(lambda: can_update(rig), 5)
+        assert can_update(rig)
         await_line(follower, advice)
         eventually(lambda: rig.slots_and_publications() == [] and rig.cursor()["state"] == "outdated")
         rig.sql(f"update items set title = '{number}'; {mend}")
@@ -77,9 +77,55 @@ def test_table_that_loses_its_identity_is_released_and_followed_again_once_mende
     assert follower.wait(30) == 0
 
 
-def test_publication_is_withdrawn_while_the_server_hangs(rig):
+@pytest.mark.quick
+def test_statements_work_within_a_migration_of_any_role_while_no_follower_runs(rig):
+    rig.sql(f"{TABLE}; create role migrator; alter table items owner to migrator; grant all on schema public to migrator")
+    kill(rig.follow())
+    rig.sql(
+        "create table audit (tag text, role name); grant insert on audit to migrator;"
+        "create function audit() returns event_trigger language plpgsql"
+        " as 'begin insert into audit values (tg_tag, current_user); end';"
+        "create event trigger audit on ddl_command_end execute function audit()"
+    )
+    published = rig.slots_and_publications()
+    with rig.postgres.connect() as connection:
+        connection.execute("set role migrator")
+        with connection.transaction(force_rollback=True):
+            connection.execute("alter table items replica identity nothing; delete from items")
+        connection.execute("alter table items drop constraint items_pkey, add primary key (id)")
+        assert rig.slots_and_publications() == published
+        connection.execute(
+            "alter table items drop constraint items_pkey; update items set title = 'C' where id = 1;"
+            "alter table items add primary key (id)"
+        )
+    # The application's own event trigger has seen each migration, and has never run with a superuser's rights.
+    assert rig.sql("select tag, role::text from audit") == [("ALTER TABLE", "migrator")] * 3
+    rig.sql("delete from items where id = 2")
+    rig.follow()
+    assert rig.documents() == {1: {"title": "C"}}
+    rig.run("--stop")
+    assert rig.slots_and_publications() == rig.triggers_and_schemas() == []
+
+
+def test_administrator_creates_and_drops_the_event_trigger_for_a_role_that_may_not(rig):
+    rig.sql(f"{TABLE}; create role owner login replication; alter table items owner to owner")
+    rig.sql("grant create on database postgres to owner")
+    url = rig.postgres.url.replace("app@", "owner@")
+    follower = rig.follow(url=url)
+    rig.sql(follower.log.read_text().split("prevents that with: ")[1].splitlines()[0])
+    kill(follower)
+    rig.sql("set session_replication_role = replica; alter table items replica identity nothing")
+    rig.sql("delete from items where id = 1; alter table items replica identity default")
+    follower = rig.follow(url=url)
+    assert list(rig.documents()) == [2] and "event trigger" not in follower.log.read_text()
+    rig.sql(rig.run("--stop", url=url).split("drops the trigger with: ")[1].splitlines()[0])
+    assert rig.slots_and_publications() == rig.triggers_and_schemas() == []
+
+
+def test_publication_without_a_trigger_is_withdrawn_while_the_server_hangs(rig):
     rig.sql(TABLE)
     follower = rig.follow()
+    rig.drop_trigger()
     rig.server.process.send_signal(signal.SIGSTOP)
     rig.sql("update items set title = 'C'")
     rig.sql("alter table items replica identity nothing")
@@ -111,6 +157,7 @@ def test_publication_of_an_older_follower_is_mended_without_a_new_copy_or_withdr
     rig.sql("create view mistyped as select 1")
     rig.run("--table=mistyped", "--namespace=items", status=2)
     assert rig.slots_and_publications() == [name, name]
+    rig.drop_trigger()
     rig.sql("alter table items drop constraint items_pkey, replica identity default")
     assert not can_update(rig)
     assert "ADD PRIMARY KEY" in rig.run(status=2)

@@ -1,7 +1,7 @@
 """Random tables and random migrations of them, each beside a twin that nobody follows.
 
-A statement that works on the twin must work on the followed table. The one exception is the time that the manual
-states: from a migration after which any publication stops the statement, until a follower has withdrawn its own.
+A statement that works on the twin must work on the followed table: also right after a migration, within a
+migration, and while no follower runs.
 """
 
 import collections
@@ -49,8 +49,6 @@ class Subject:
         ]
         self.flags = ["--table=followed.t", f"--namespace={name}"]
         self.follower = None
-        # Whether a migration has come since the follower last was seen to leave the table alone.
-        self.is_migrated = False
         self.connection.execute("create schema followed; create schema twin; set lock_timeout = '20s'")
         self.create()
 
@@ -88,7 +86,6 @@ class Subject:
             self.migrate(self.identity_change())
         for _ in range(8):
             self.write(self.insert())
-        self.is_migrated = False
 
     def text(self):
         return f"e'{self.draws.choice(self.texts)}'"
@@ -163,34 +160,22 @@ class Subject:
                 # The manual names this migration as one that PostgreSQL refuses for a published table.
                 assert statement == "alter table t set unlogged" and "publication" in str(error)
                 raise psycopg.Rollback from error
-            self.is_migrated = True
             self.counts["migrations"] += 1
 
-    def refusal(self, schema, statement):
-        try:
-            self.execute(schema, statement)
-        except (psycopg.errors.ObjectNotInPrerequisiteState, psycopg.errors.InvalidColumnReference) as error:
-            return error
-        return None
-
-    def fails_with_any_publication(self, statement):
-        options = "with (publish_generated_columns = stored)" if self.rig.postgres.version >= 18 else ""
-        with self.connection.transaction(force_rollback=True):
-            return self.refusal("twin", f"create publication probe for table only t {options}; {statement}")
-
     def write(self, statement):
-        with self.connection.transaction(force_rollback=True):
+        with self.connection.transaction():
             if not self.works_on_twin(statement):
-                return
-        print(f"{self.name}: {statement}")
-        if error := self.refusal("followed", statement):
-            assert self.is_migrated and self.fails_with_any_publication(statement), error
-            self.counts["withdrawals"] += 1
-            self.start()
-            eventually(lambda: not self.refusal("followed", statement), 10)
-            self.is_migrated = False
-        self.execute("twin", statement)
-        self.counts["statements"] += 1
+                raise psycopg.Rollback
+            print(f"{self.name}: {statement}")
+            self.execute("followed", statement)
+            self.counts["statements"] += 1
+
+    def migrate_and_write(self):
+        """Runs a statement between two migrations, all in one transaction."""
+        with self.connection.transaction():
+            self.migrate(self.migration())
+            self.write(self.statement())
+            self.migrate(self.migration())
 
     def start(self):
         """Starts a follower unless one runs, and waits until it follows the table or has refused it."""
@@ -255,8 +240,10 @@ class Subject:
         self.start()
         for _ in range(STEPS):
             choice = self.draws.random()
-            if choice < 0.2:
+            if choice < 0.14:
                 self.migrate(self.migration())
+            elif choice < 0.2:
+                self.migrate_and_write()
             elif choice < 0.24:
                 kill(self.follower)
             elif choice < 0.3:
@@ -270,6 +257,7 @@ class Subject:
             self.mend()
             assert self.is_equal_or_refused()
         self.rig.run(*self.flags, "--stop")
+        assert self.rig.triggers_and_schemas() == []
         self.connection.close()
 
 

@@ -1,11 +1,14 @@
 //! Keeps the follower's publications and locks from stopping the application's statements.
 //!
 //! PostgreSQL lets a migration take the replica identity from a published table, and then refuses each `UPDATE` and `DELETE` on that
-//! table. So the publications are watched beside all other work, whatever the state of the server and of the copies.
+//! table. An event trigger withdraws the publication within that migration. Since the trigger may be missing, the publications are also
+//! watched beside all other work, whatever the state of the server and of the copies.
 
 use super::Follower;
-use super::postgres::{Backend, Lookout, Publication, publish_generated_sql};
-use crate::error::{Error, Result};
+use super::postgres::{
+    Backend, Lookout, Publication, create_trigger_sql, drop_trigger_sql, publish_generated_sql,
+};
+use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
 
 /// The time between two looks at the publications, and the time after a look that failed, milliseconds.
@@ -13,6 +16,44 @@ const PUBLICATION_POLL_MS: u64 = 100;
 const RETRY_MS: u64 = 1_000;
 /// The time between two looks at the locks, milliseconds. It is well below PostgreSQL's default `deadlock_timeout`.
 const LOCK_POLL_MS: u64 = 250;
+
+/// Creates the event trigger, or tells an administrator how to.
+pub(super) async fn install_trigger(follower: &Follower<'_>) -> Result<()> {
+    let name = &follower.plan.slot;
+    let status = follower.lookout.trigger_status(name).await?;
+    if status.exists {
+        return Ok(());
+    }
+    let reason = if status.is_superuser {
+        match follower.lookout.create_trigger(name).await {
+            Ok(()) => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::Unavailable => return Err(error),
+            Err(error) => error.message().to_owned(),
+        }
+    } else {
+        "the role is no superuser".to_owned()
+    };
+    follower.say_once(format!(
+        "warning: cannot create an event trigger: {reason}. If a migration takes the table's replica identity, UPDATE and DELETE fail until a follower notices. A superuser prevents that with: {};",
+        create_trigger_sql(name)
+    ));
+    Ok(())
+}
+
+/// Drops the event trigger, or tells an administrator how to. A trigger without a publication does nothing.
+pub(super) async fn remove_trigger(follower: &Follower<'_>) -> Result<()> {
+    let name = &follower.plan.slot;
+    let status = follower.lookout.trigger_status(name).await?;
+    if !status.exists || (status.is_superuser && follower.lookout.drop_trigger(name).await.is_ok())
+    {
+        return Ok(());
+    }
+    follower.say_once(format!(
+        "the event trigger stays. Once the table is no longer followed, a superuser drops the trigger with: {};",
+        drop_trigger_sql(name)
+    ));
+    Ok(())
+}
 
 async fn make_harmless(follower: &Follower<'_>, publication: &Publication) -> Result<()> {
     let name = &publication.name;

@@ -3,11 +3,12 @@
 
 use super::Follower;
 use super::cursor::{Cursor, State};
+use super::guard::remove_trigger;
 use super::postgres::{Database, Table};
 use super::replica::Replicas;
 use crate::error::{Error, Result};
 
-/// Drops the publication and the slot. The connection must have the follower's lock.
+/// Drops the publication, the slot and the event trigger. The connection must have the follower's lock.
 async fn release(follower: &Follower<'_>, database: &mut Database<'_>) -> Result<()> {
     let slot = &follower.plan.slot;
     match database.owns_publication().await? {
@@ -25,7 +26,7 @@ async fn release(follower: &Follower<'_>, database: &mut Database<'_>) -> Result
             "dropped the slot `{slot}`: the documents stay as they are until the table can be copied again"
         ));
     }
-    Ok(())
+    remove_trigger(follower).await
 }
 
 /// Releases what an earlier follower has left for a table that is refused at the start. A publication of another table means that

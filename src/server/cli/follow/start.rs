@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::cursor::{Cursor, State};
-use super::guard::giving_way;
+use super::guard::{giving_way, install_trigger};
 use super::postgres::{Database, Snapshot, identify_system};
 use super::replica::{Replica, Replicas};
 use super::session::{Session, Source, observe, patiently};
@@ -108,6 +108,7 @@ impl<'a> Source<'a> {
         }
         follower.note_start();
         self.database.drop_slot().await?;
+        install_trigger(follower).await?;
         if self.table.publication.is_none() {
             let backend = self.database.backend.clone();
             let publishing = self.database.publish(&self.table);
@@ -185,6 +186,7 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
     let mut session = match (replicas.all.pop_if(|_| obstacle.is_none()), cursor) {
         (Some(replica), Some(cursor)) => {
             follower.note_start();
+            install_trigger(follower).await?;
             let cursor = Cursor {
                 shape: source.shape(),
                 declarations: Some(options::digests(&source.mapping.creation)),

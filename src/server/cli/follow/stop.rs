@@ -2,6 +2,7 @@
 
 use super::Follower;
 use super::cursor::{Cursor, State};
+use super::guard::remove_trigger;
 use super::replica::{Replica, Replicas};
 use crate::error::{Code, Error, Result};
 use crate::runtime::clock::sleep_ms;
@@ -71,5 +72,6 @@ pub(super) async fn stop(follower: &Follower<'_>) -> Result<()> {
             error.message()
         ));
     }
+    remove_trigger(follower).await?;
     marking.map_err(|error| error.within("a follower that still runs will start again"))
 }

@@ -9,9 +9,9 @@ use super::address::Address;
 use super::connection::{Connection, quote_text};
 use super::database::ask;
 use super::settings::publication_change;
+use super::trigger::HARMFUL_SQL;
 use crate::error::Result;
 
-const PUBLICATIONS_SQL: &str = include_str!("publications.sql");
 const SESSION_SQL: &str = "SET lock_timeout = '1s'; SET idle_session_timeout = '60s'; SET plan_cache_mode = force_generic_plan";
 
 /// The process of PostgreSQL that serves a connection. After a restart its number alone may be that of an application's.
@@ -60,6 +60,15 @@ pub(in crate::cli::follow) struct Publication {
     pub(in crate::cli::follow) is_harmful: bool,
 }
 
+/// Describes the publications among `$1`, as a list of [`Publication`].
+fn publications_sql() -> String {
+    format!(
+        "SELECT coalesce(json_agg(json_build_object('name', pubname, 'version', xmin::text, 'is_owned', pg_has_role(pubowner, 'USAGE'),
+            'lacks_generated', coalesce(to_jsonb(own) ->> 'pubgencols' = 'n', false), 'is_harmful', pubname IN ({HARMFUL_SQL}))), '[]')
+        FROM pg_publication own WHERE pubname = ANY ($1) AND (pubupdate OR pubdelete)"
+    )
+}
+
 /// The statement that adds the generated columns to a publication.
 pub(in crate::cli::follow) fn publish_generated_sql(publication: &str) -> String {
     format!("ALTER PUBLICATION {publication} SET (publish_generated_columns = stored)")
@@ -80,14 +89,16 @@ impl<'a> Lookout<'a> {
     }
 
     /// Cancel safe.
-    async fn ask<T: DeserializeOwned>(&self, sql: &str) -> Result<T> {
+    pub(super) async fn ask<T: DeserializeOwned>(&self, sql: &str) -> Result<T> {
         let mut idle = self.connection.lock().await;
         let mut connection = match idle.take() {
             Some(connection) => connection,
             None => {
                 let mut connection = Connection::open(self.address, false).await?;
-                let sql =
-                    format!("{SESSION_SQL}; PREPARE publications(name[]) AS {PUBLICATIONS_SQL}");
+                let sql = format!(
+                    "{SESSION_SQL}; PREPARE publications(name[]) AS {}",
+                    publications_sql()
+                );
                 ask::<()>(&mut connection, &sql).await?;
                 connection
             }

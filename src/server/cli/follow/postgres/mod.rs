@@ -17,6 +17,7 @@ mod replication;
 mod settings;
 mod table;
 mod tls;
+mod trigger;
 mod verifier;
 
 pub(super) use self::address::Address;
@@ -28,3 +29,4 @@ pub(super) use self::messages::{Cell, Message, Relation, data_row};
 pub(super) use self::replication::{Snapshot, Stream, identify_system};
 pub(super) use self::settings::with_role_path;
 pub(super) use self::table::{Column, Table};
+pub(super) use self::trigger::{create_trigger_sql, drop_trigger_sql};

@@ -100,7 +100,7 @@ pub(in crate::cli::follow) fn with_role_path(statement: &str) -> String {
     format!("SET LOCAL search_path TO DEFAULT; {statement}; SET LOCAL search_path = ''")
 }
 
-/// Runs statements that drop or mend the follower's own publication, which a role that is read-only by default must not prevent.
+/// Runs statements that change the follower's own publication or event trigger, which a role that is read-only by default must not prevent.
 pub(super) fn publication_change(statements: &str) -> String {
     format!("SET TRANSACTION READ WRITE; {}", with_role_path(statements))
 }
