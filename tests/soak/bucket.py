@@ -1,0 +1,75 @@
+"""A bucket of MinIO, whose objects are counted in MinIO's folder, since listings would load the store."""
+
+import os
+import time
+from collections import Counter
+from urllib.request import Request
+
+from minio import start_minio
+from processes import OPENER, free_address
+from proxy import KEY, SECRET
+
+PREFIX = "store"
+LOG_GRACE_MS = 3_600_000
+
+
+class Bucket:
+    def __init__(self, processes):
+        self.address = free_address()
+        self.process = start_minio(processes, self.address)
+        self.folder = processes.folder / "data" / "test" / PREFIX
+
+    def environment(self, address=None):
+        """The variables of a server that reaches the bucket directly, or through a proxy's address."""
+        return {
+            "ELACSYM_STORAGE__URL": f"s3://test/{PREFIX}",
+            "ELACSYM_STORAGE__ENDPOINT": f"http://{address or self.address}",
+            "ELACSYM_STORAGE__ALLOW_HTTP": "true",
+            "ELACSYM_STORAGE__ACCESS_KEY_ID": KEY,
+            "ELACSYM_STORAGE__SECRET_ACCESS_KEY": SECRET,
+            "ELACSYM_STORAGE__INSTANCE_METADATA": "false",
+        }
+
+    def keys(self):
+        start = len(str(self.folder)) + 1
+        return [folder[start:] for folder, _, files in os.walk(self.folder) if "xl.meta" in files]
+
+    def namespace_ids(self):
+        return set(os.listdir(self.folder / "ns"))
+
+    def shorten_log_grace(self, keys, seconds):
+        """Makes truncated log blocks due after so many seconds.
+
+        They wait an hour by the store's clock, which no setting changes. The start of the wait is in the key of an
+        empty marker, so the marker is replaced by one that is an hour older.
+        """
+        for key in keys:
+            if "/floor/" not in key:
+                continue
+            stem, since = key.rsplit("-", 1)
+            age_ms = time.time() * 1_000 - int(since)
+            if seconds * 1_000 <= age_ms < LOG_GRACE_MS:
+                self.send("PUT", f"{stem}-{int(since) - LOG_GRACE_MS:016}")
+                self.send("DELETE", key)
+
+    def send(self, method, key):
+        request = Request(f"http://{self.address}/test/{PREFIX}/{key}", b"", method=method)
+        OPENER.open(request, timeout=60).close()
+
+
+def count_objects(keys, lasting_ids):
+    """Counts the keys by kind. `lasting_ids` are those of the namespaces that are never deleted."""
+    return Counter(kind_of(key, lasting_ids) for key in keys)
+
+
+def kind_of(key, lasting_ids):
+    parts = key.split("/")
+    if parts[0] == "dropped" or key.startswith("names/brief-"):
+        return "remains"
+    if parts[0] != "ns":
+        return "other objects"
+    if parts[2] in ("seg", "dv", "pins"):
+        return "files"
+    if parts[1] not in lasting_ids:
+        return "remains"
+    return "log slots" if parts[2] == "wal" else "other objects"
