@@ -34,9 +34,6 @@ class Bucket:
         start = len(str(self.folder)) + 1
         return [folder[start:] for folder, _, files in os.walk(self.folder) if "xl.meta" in files]
 
-    def namespace_ids(self):
-        return set(os.listdir(self.folder / "ns"))
-
     def shorten_log_grace(self, keys, seconds):
         """Makes truncated log blocks due after so many seconds.
 
@@ -57,19 +54,32 @@ class Bucket:
         OPENER.open(request, timeout=60).close()
 
 
-def count_objects(keys, lasting_ids):
-    """Counts the keys by kind. `lasting_ids` are those of the namespaces that are never deleted."""
-    return Counter(kind_of(key, lasting_ids) for key in keys)
+class Census:
+    """Tells the kinds of objects apart. It is made before the load, when only the lasting namespaces exist."""
 
+    def __init__(self, bucket):
+        self.lasting_ids = set(os.listdir(bucket.folder / "ns"))
+        slots = Counter(key.split("/")[1] for key in bucket.keys() if "/wal/" in key)
+        # The main namespace was loaded in several writes, and the others in one.
+        self.main_id = slots.most_common(1)[0][0]
 
-def kind_of(key, lasting_ids):
-    parts = key.split("/")
-    if parts[0] == "dropped" or key.startswith("names/brief-"):
-        return "remains"
-    if parts[0] != "ns":
-        return "other objects"
-    if parts[2] in ("seg", "dv", "pins"):
-        return "files"
-    if parts[1] not in lasting_ids:
-        return "remains"
-    return "log slots" if parts[2] == "wal" else "other objects"
+    def count(self, keys):
+        return Counter(self.kind_of(key) for key in keys)
+
+    def kind_of(self, key):
+        parts = key.split("/")
+        if parts[0] == "dropped" or key.startswith("names/brief-"):
+            return "remains"
+        if parts[0] != "ns":
+            return "other objects"
+        if parts[2] in ("seg", "dv", "pins"):
+            return "files"
+        if parts[1] not in self.lasting_ids:
+            return "remains"
+        if parts[2] != "wal":
+            return "other objects"
+        return "log slots" if parts[1] == self.main_id else "quiet slots"
+
+    def files_of_deleted_namespaces(self, keys):
+        files = [key for key in keys if self.kind_of(key) == "files"]
+        return [key for key in files if "/pins/" in key or key.split("/")[1] not in self.lasting_ids]

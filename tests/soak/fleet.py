@@ -18,6 +18,8 @@ SPED_UP = {
     "background.sweep": "60s",
     "background.idle": "10s",
     "maintenance.interval": "30s",
+    # The records of usage are folded at 64, which then takes two minutes.
+    "usage.flush": "5s",
     "cache.memory": "16MiB",
     "cache.result_size": "256KiB",
     # A scrape would otherwise open namespaces.
@@ -32,6 +34,13 @@ WORK = {
     "reaped namespaces": "elacsym_gc_reaped_total",
     "closed namespaces": "elacsym_namespaces_closed_total",
 }
+CACHES = {
+    "blocks": "elacsym_cache_used_bytes",
+    "footers": "elacsym_cache_footer_bytes",
+    "selections": "elacsym_cache_selection_bytes",
+    "codes": "elacsym_cache_code_bytes",
+    "results": "elacsym_cache_result_bytes",
+}
 ALARMS = {
     "divergences": "elacsym_divergence_alarms_total",
     "quarantined objects": "elacsym_quarantined_objects_total",
@@ -45,7 +54,7 @@ def serve(processes, binary, environment, settings):
 
 
 def totals(servers, series_by_name):
-    """Adds up counters over the servers."""
+    """Adds up metrics over the servers."""
     sums = Counter()
     for server in servers:
         metrics = server.metrics()

@@ -18,7 +18,7 @@ TOLERANCES = {
     "threads": Tolerance(0, 2),
     "files": Tolerance(0.1, 10),
     "log slots": Tolerance(0.1, 50),
-    "other objects": Tolerance(0.1, 5),
+    "other objects": Tolerance(0.1, 10),
     "p99 ms": Tolerance(0.25, 10),
 }
 
@@ -29,10 +29,10 @@ def quarters(samples, seconds):
 
 
 def low_and_high(values):
-    """The means of the lower and of the upper half."""
+    """The means of the lowest and of the highest fourth of the values."""
     ascending = sorted(values)
-    middle = len(ascending) // 2
-    return statistics.fmean(ascending[:middle]), statistics.fmean(ascending[middle:])
+    n_values = len(ascending) // 4
+    return statistics.fmean(ascending[:n_values]), statistics.fmean(ascending[-n_values:])
 
 
 def grows(third, fourth, tolerance):

@@ -19,6 +19,8 @@ def process_figures(process):
     user_ticks, system_ticks = (folder / "stat").read_text().rsplit(")", 1)[1].split()[11:13]
     return {
         "memory MiB": int(status["VmRSS"].split()[0]) / 1_024,
+        # Without the pages of the binary, which tells a leak from code that runs for the first time.
+        "anonymous MiB": int(status["RssAnon"].split()[0]) / 1_024,
         "open files": len(os.listdir(folder / "fd")),
         "threads": int(status["Threads"]),
         "CPU s": (int(user_ticks) + int(system_ticks)) / os.sysconf("SC_CLK_TCK"),

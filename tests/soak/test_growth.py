@@ -33,6 +33,14 @@ def test_sawtooth_grows_only_with_a_leak_below(period):
     assert is_judged_to_grow("memory MiB", lambda second: sawtooth(second, period) + 2 * second / 60)
 
 
+def test_pool_of_connections_that_is_full_more_often_is_no_growth():
+    def open_files(second):
+        full_seconds = 25 if second < 0.75 * HOUR else 40
+        return 65 if second % 60 < full_seconds else 38
+
+    assert not is_judged_to_grow("open files", open_files)
+
+
 def test_warming_up_in_the_first_half_is_no_growth():
     assert not is_judged_to_grow("memory MiB", lambda second: min(second, HOUR / 2))
 

@@ -3,61 +3,63 @@
 import os
 import time
 
-from bucket import count_objects, kind_of
+from bucket import Census
 from client import Client
-from fleet import ALARMS, SPED_UP, WORK, describe, serve, totals
-from load import Load
+from fleet import ALARMS, CACHES, SPED_UP, WORK, describe, serve, totals
+from load import N_QUIET_NAMESPACES, Load
 from processes import BINARY, eventually
 from samples import Samples, p99_ms, process_figures
 
-SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "600"))
+SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "1200"))
 MEMORY_LIMIT_MIB = 512
 # A deleted namespace keeps its log for an hour, and a few records for good. Every collection visits the namespace
 # during that hour, so the number of deletions is fixed, and what they leave is bounded for each.
 N_DELETIONS = 16
 REMAINS_PER_DELETION_MAX = 16
-# In a run of an hour, this still exceeds the five minutes for which a server trusts that no block was deleted.
-LOG_GRACE_SECONDS = SECONDS / 10
+# A quiet log takes half an hour to fill a block of 256, which is too slow a sawtooth to judge, so it is bounded too.
+QUIET_SLOTS_MAX = N_QUIET_NAMESPACES * 448
+# From a run of an hour, this exceeds the five minutes for which a server trusts that no block was deleted. In a shorter
+# run, only the main log is truncated, which every server reads all the time.
+LOG_GRACE_SECONDS = min(SECONDS / 10, 360)
 SAMPLE_SECONDS = min(10, SECONDS / 100)
 # A query that has not ended so long after its window is missing from that window's p99.
 WINDOW_DELAY_SECONDS = 30
 
 
-def watch(load, servers, bucket, lasting_ids, samples):
+def watch(load, servers, bucket, census, samples):
     while load.seconds() < SECONDS:
         second = load.seconds()
         for number, server in enumerate(servers, 1):
             assert server.process.poll() is None, f"server {number} has ended: {server.log()[-2_000:]}"
-            samples.add(second, f"server {number}", process_figures(server.process))
+            cache_bytes = totals([server], CACHES).total()
+            figures = process_figures(server.process) | {"caches MiB": cache_bytes / 2**20}
+            samples.add(second, f"server {number}", figures)
         samples.add(second, "MinIO", {"CPU s": process_figures(bucket.process)["CPU s"]})
         samples.add(second, "test", {"CPU s": time.process_time()})
         keys = bucket.keys()
-        samples.add(second, "bucket", count_objects(keys, lasting_ids))
+        samples.add(second, "bucket", census.count(keys))
         bucket.shorten_log_grace(keys, LOG_GRACE_SECONDS)
         samples.add_latencies(load.query_latencies(), second - WINDOW_DELAY_SECONDS)
         time.sleep(SAMPLE_SECONDS)
 
 
-def check_deleted_namespaces(bucket, lasting_ids, n_deletions):
-    keys = bucket.keys()
-    files = [key for key in keys if kind_of(key, lasting_ids) == "files"]
-    assert [key for key in files if "/pins/" in key or key.split("/")[1] not in lasting_ids] == []
-    assert count_objects(keys, lasting_ids)["remains"] <= REMAINS_PER_DELETION_MAX * n_deletions
+def check_no_files_of_deleted_namespaces(bucket, census):
+    assert census.files_of_deleted_namespaces(bucket.keys()) == []
     return True
 
 
 def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, bucket, seed, show):
-    assert SECONDS >= 240, "a shorter run is still warming up in its second half"
+    assert SECONDS >= 240, "a shorter run has too few queries and collections to judge"
     settings = SPED_UP | {"memory.limit": f"{MEMORY_LIMIT_MIB}MiB"}
     servers = [serve(processes, BINARY, bucket.environment(), settings) for _ in range(3)]
     client = Client(servers)
     load = Load(client, seed, SECONDS / N_DELETIONS)
-    lasting_ids = bucket.namespace_ids()
+    census = Census(bucket)
     samples = Samples(processes.folder / "samples.jsonl", SECONDS)
     show(f"{SECONDS} s with seed {seed}; samples and logs are in {processes.folder}")
     try:
         with load:
-            watch(load, servers, bucket, lasting_ids, samples)
+            watch(load, servers, bucket, census, samples)
         samples.add_latencies(load.query_latencies(), SECONDS + 1)
     finally:
         show(samples.table())
@@ -70,10 +72,13 @@ def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, buck
     show(f"work: {describe(work)}\ngrowing: {', '.join(growing) or 'nothing'}")
 
     load.check_every_server()
-    eventually(lambda: check_deleted_namespaces(bucket, lasting_ids, load.counts()["deletion"]), 90)
+    eventually(lambda: check_no_files_of_deleted_namespaces(bucket, census), 90)
     show("every server equals the model, and the files of deleted namespaces are gone")
     assert load.failures == []
     assert client.retries == [], "no server has stopped, and the load is light"
     assert totals(servers, ALARMS).total() == 0
     assert [name for name in WORK if work[name] == 0] == []
     assert growing == []
+    objects = census.count(bucket.keys())
+    assert objects["remains"] <= REMAINS_PER_DELETION_MAX * load.counts()["deletion"]
+    assert objects["quiet slots"] <= QUIET_SLOTS_MAX

@@ -52,6 +52,12 @@ def replace_one_by_one(servers, client, start_server):
     return successors
 
 
+def checksums_of_undamaged_store(processes, binary, bucket):
+    lines = processes.run([binary, "fsck", "--sum"], bucket.environment()).splitlines()
+    assert "no damage" in lines, lines
+    return [line for line in lines if line.startswith("sum ")]
+
+
 def test_upgrade_and_downgrade_lose_nothing_and_fail_no_retried_request(processes, bucket, older_binary, seed, show):
     def start_older():
         return serve(processes, older_binary, bucket.environment(), OLDER_SETTINGS)
@@ -76,5 +82,6 @@ def test_upgrade_and_downgrade_lose_nothing_and_fail_no_retried_request(processe
     assert totals(servers, ALARMS).total() == 0
     for server in servers:
         server.stop()
-    reports = [processes.run([binary, "fsck", "--sum"], bucket.environment()) for binary in (older_binary, BINARY)]
-    show("\n".join(reports))
+    older_sums = checksums_of_undamaged_store(processes, older_binary, bucket)
+    assert older_sums == checksums_of_undamaged_store(processes, BINARY, bucket)
+    assert len(older_sums) == 1 + len(load.quiet)
