@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::namespace::{NodeState, RemoteOptions};
+use crate::store::pacing::PacingLayer;
 use crate::store::retry::{RetryLayer, RetryPolicy};
-use crate::store::{self, Bucket, Provider};
+use crate::store::{self, Bucket, Provider, StoreKind};
 
 /// The bucket of a namespace to copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -97,8 +98,12 @@ pub(crate) async fn open_bucket(
         &remote_options.other_provider
     };
     let (clock, entropy) = (Arc::clone(&shared.clock), Arc::clone(&shared.entropy));
+    let mut bucket = store::open(url, options).await?;
+    if bucket.kind() == StoreKind::Http {
+        bucket = Arc::new(PacingLayer::new(bucket, Arc::clone(&clock)));
+    }
     Ok(Arc::new(RetryLayer::new(
-        store::open(url, options).await?,
+        bucket,
         RetryPolicy::default(),
         clock,
         entropy,
