@@ -30,10 +30,10 @@ impl Caller {
         if result_bytes <= INLINE_RESULT_BYTES_MAX {
             return encode();
         }
-        let memory = self
-            .budget()
-            .reserve_clamped(TEXT_FACTOR * result_bytes)
-            .await?;
+        // Never the whole budget, of which the request's own body holds a part.
+        let budget = self.budget();
+        let text_bytes = (TEXT_FACTOR * result_bytes).min(budget.total_bytes() / 2);
+        let memory = budget.reserve(text_bytes).await?;
         let work = move || {
             let _memory = memory;
             encode()
