@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use elacsym_engine::config::CacheSettings;
+use elacsym_engine::config::Settings;
 use elacsym_engine::engine::{Compaction, Engine, EngineOptions, World};
 use elacsym_engine::query::request::{Consistency, Include, Paging, Query, RankBy};
-use elacsym_engine::runtime::memory::memory_bytes;
+use elacsym_engine::runtime::memory::budgets;
 use elacsym_engine::runtime::{ComputePool, OsEntropy, SystemClock};
 use elacsym_engine::store::local::LocalBucket;
 use elacsym_engine::telemetry::Metrics;
@@ -25,7 +25,7 @@ pub(crate) async fn opened(bucket: &Path) -> Engine {
         metrics: Arc::new(Metrics::new().expect("metrics")),
     };
     let options = EngineOptions {
-        cache_bytes: CacheSettings::default().memory_bytes_of(memory_bytes()),
+        cache_bytes: budgets(&Settings::default()).cache_bytes,
         compaction: Compaction {
             enabled: false,
             ..Compaction::default()

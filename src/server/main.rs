@@ -2,9 +2,11 @@
 
 use std::process::ExitCode;
 
+use elacsym::runtime::allocator::CountingAllocator;
+
 /// Requests constantly allocate on one thread and free on another, in all sizes.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 fn main() -> ExitCode {
     elacsym::cli::run()

@@ -12,13 +12,14 @@ use super::loader::load;
 use super::options::ImportOptions;
 use super::target::Target;
 use super::upload::Upload;
-use crate::config::ServerSettings;
+use crate::config::Settings;
 use crate::db::Node;
 use crate::engine::Engine;
 use crate::engine::describe::Description;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
+use crate::runtime::memory::budgets;
 use crate::runtime::{ComputePool, MemoryBudget};
 use crate::types::{Clock, NamespaceName};
 use crate::wire::write::load::LoadReply;
@@ -70,7 +71,7 @@ impl Import for Namespace {
             let target = EmbeddedTarget {
                 namespace: self,
                 node,
-                settings: &settings.server,
+                settings,
                 name,
             };
             load(&target, options, upload).await
@@ -107,7 +108,7 @@ impl Import for Namespace {
 struct EmbeddedTarget<'a> {
     namespace: &'a Namespace,
     node: &'a Node,
-    settings: &'a ServerSettings,
+    settings: &'a Settings,
     name: NamespaceName,
 }
 
@@ -146,10 +147,10 @@ impl Target for EmbeddedTarget<'_> {
     }
 
     fn budget(&self) -> MemoryBudget {
-        MemoryBudget::new("imports", self.settings.max_inflight_body_bytes, 0)
+        MemoryBudget::new("imports", budgets(self.settings).body_bytes, 0)
     }
 
     fn spool_file(&self, _stored_bytes: u64) -> SpoolFile {
-        SpoolSpace::new(self.settings.max_spool_bytes).file(&self.name, None, None)
+        SpoolSpace::new(self.settings.server.max_spool_bytes).file(&self.name, None, None)
     }
 }

@@ -14,6 +14,7 @@ use crate::engine::describe::Health;
 use crate::error::{Error, Result};
 use crate::import::SpoolSpace;
 use crate::runtime::RequestTimes;
+use crate::runtime::memory::budgets;
 use crate::runtime::{ComputePool, MemoryBudget, SeededEntropy};
 use crate::telemetry::Metrics;
 use crate::tenancy::Tenancy;
@@ -52,11 +53,7 @@ impl ServiceParts {
             engine: node.engine().clone(),
             tenancy: Arc::new(tenancy),
             metrics: Arc::clone(&world.metrics),
-            budget: MemoryBudget::new(
-                "request bodies",
-                settings.server.max_inflight_body_bytes,
-                BODY_WAIT_MS,
-            ),
+            budget: MemoryBudget::new("request bodies", budgets(settings).body_bytes, BODY_WAIT_MS),
             compute: Arc::clone(&world.compute),
             settings: Arc::new(settings.server.clone()),
             clock: Arc::clone(&world.clock),

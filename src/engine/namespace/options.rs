@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::config::{EncryptionSettings, ModelSettings, ServerSettings};
+use crate::config::{EncryptionSettings, ModelSettings};
 use crate::error::{Error, Result};
 use crate::format::frame::NEWEST_LEVEL;
 use crate::lsm::erasure_rules::Deadline;
@@ -26,7 +26,7 @@ pub struct EngineOptions {
     pub tail_slow_bytes: u64,
     /// Tail memory per namespace at which writes are rejected, in bytes.
     pub tail_max_bytes: u64,
-    /// Total tail memory above which idle namespaces are closed, in bytes.
+    /// Total tail memory above which idle namespaces are closed, the largest tails flushed and writes delayed, in bytes.
     pub node_tail_bytes: u64,
     /// Tail memory per namespace that triggers a flush, in bytes.
     pub flush_bytes: u64,
@@ -329,7 +329,7 @@ impl Default for EngineOptions {
             node_tail_bytes: 4 * limits::TAIL_BYTES_MAX,
             flush_bytes: limits::FLUSH_BYTES,
             bulk_bytes: limits::BULK_BYTES,
-            growth_bytes: ServerSettings::default().max_inflight_body_bytes,
+            growth_bytes: limits::INFLIGHT_BODY_BYTES,
             flush_slots: 0,
             flush_age_ms: limits::FLUSH_AGE_MS,
             rotation: Rotation::default(),

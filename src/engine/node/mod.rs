@@ -16,8 +16,8 @@ use crate::boxed;
 use crate::config::Settings;
 use crate::engine::{Engine, ModelLoading, World};
 use crate::error::Result;
-use crate::runtime::ComputePool;
 use crate::runtime::tasks::Tasks;
+use crate::runtime::{ComputePool, memory, memory_limit};
 use crate::store;
 use crate::store::cache::Disk;
 
@@ -73,6 +73,18 @@ impl Node {
             background: None,
             sweeper: Tasks::default(),
         })
+    }
+
+    /// Holds the whole process under `memory.limit`, which only a server may do, and only once. Errors: `Internal`.
+    pub fn enforce_memory_limit(&self, settings: &Settings) -> Result<()> {
+        let cache = Arc::downgrade(&self.engine.shared.cache);
+        let clock = Arc::clone(&self.world.clock);
+        memory_limit::enforce(
+            &memory::budgets(settings),
+            cache,
+            clock,
+            self.world.metrics.memory.clone(),
+        )
     }
 
     /// Starts the background loop and the removal of files left by crashes, unless the process scales to zero.

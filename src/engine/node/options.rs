@@ -8,7 +8,7 @@ use crate::engine::{
 };
 use crate::lsm::erasure_rules::Deadline;
 use crate::lsm::{Policy, Rotation};
-use crate::runtime::memory::memory_bytes;
+use crate::runtime::memory::budgets;
 use crate::store::StoreOptions;
 
 pub(super) fn background_options(settings: &Settings) -> BackgroundOptions {
@@ -23,13 +23,13 @@ pub(super) fn background_options(settings: &Settings) -> BackgroundOptions {
     }
 }
 
-fn compaction(settings: &CompactionSettings) -> Compaction {
+fn compaction(settings: &CompactionSettings, target_bytes: u64) -> Compaction {
     Compaction {
         enabled: settings.enabled,
         policy: Policy {
             fan_in: settings.fan_in,
             max_segments: settings.max_segments,
-            target_bytes: settings.target_bytes,
+            target_bytes,
             target_rows: settings.target_rows,
             dead_percent: settings.dead_percent,
             dead_rows: settings.dead_rows,
@@ -48,15 +48,16 @@ fn gc_options(settings: &GcSettings) -> GarbageCollection {
 }
 
 pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
+    let budgets = budgets(settings);
     EngineOptions {
         always_check_anchor: settings.wal.freshness == Freshness::AlwaysCheck,
         format_level: settings.wal.format_level,
-        tail_slow_bytes: settings.tail.slow_bytes,
-        tail_max_bytes: settings.tail.max_bytes,
-        node_tail_bytes: settings.tail.node_bytes_of(memory_bytes()),
-        flush_bytes: settings.flush.bytes,
-        bulk_bytes: settings.bulk.memory_bytes_of(memory_bytes()),
-        growth_bytes: settings.server.max_inflight_body_bytes,
+        tail_slow_bytes: budgets.tail_slow_bytes,
+        tail_max_bytes: budgets.tail_max_bytes,
+        node_tail_bytes: budgets.node_tail_bytes,
+        flush_bytes: budgets.flush_bytes,
+        bulk_bytes: budgets.bulk_bytes,
+        growth_bytes: budgets.body_bytes,
         flush_slots: settings.flush.slots,
         flush_age_ms: settings.flush.age_ms,
         rotation: Rotation::default(),
@@ -72,20 +73,20 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         scales_to_zero: settings.server.scale_to_zero,
         encryption: settings.encryption.clone(),
         claim_patience_ms: settings.flush.claim_patience_ms,
-        compaction: compaction(&settings.compaction),
+        compaction: compaction(&settings.compaction, budgets.segment_bytes),
         vector_index: VectorIndexOptions {
             min_rows: settings.vector_index.min_rows,
-            build_bytes: settings.vector_index.build_bytes,
+            build_bytes: budgets.index_build_bytes,
             partition_rows: settings.vector_index.partition_rows,
             ..VectorIndexOptions::default()
         },
         gc: gc_options(&settings.gc),
         open_namespaces_max: settings.background.open_namespaces_max,
-        cache_bytes: settings.cache.memory_bytes_of(memory_bytes()),
+        cache_bytes: budgets.cache_bytes,
         result_cache_bytes: settings.cache.result_bytes,
         max_concurrent_queries: settings.query.max_concurrent,
         query_queue_ms: settings.query.max_queue_ms,
-        query_bytes: settings.query.memory_bytes_of(memory_bytes()),
+        query_bytes: budgets.query_bytes,
         write_limits: WriteLimits::default(),
         per_namespace_metrics: settings.metrics.per_namespace,
         takes_census: settings.metrics.census,

@@ -1,8 +1,10 @@
 //! Backpressure: writes are delayed, then rejected, when flushes fall behind. They are only delayed when merges fall behind.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::boxed;
+use crate::catalog::Catalog;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::pick;
 use crate::maintain;
@@ -92,6 +94,28 @@ pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()>
         .with_fact(Fact::TailBytes(tail_bytes))
         .with_retry_after_ms(5_000)),
     }
+}
+
+/// While all tails together are over their budget, flushes the largest and delays every write, up to a quarter above the budget. Never
+/// rejects: the tails may be those of other tenants.
+pub(super) async fn limit_all_tails(catalog: &Catalog) {
+    let budget_bytes = catalog.shared.options.node_tail_bytes;
+    let total_bytes = catalog.shared.metrics.namespace.tail_bytes.get().max(0) as u64;
+    if total_bytes <= budget_bytes || !catalog.shared.works_in_background() {
+        return;
+    }
+    // The largest whose flush is not pending, so that one failing flush does not stand for all.
+    let unrequested = (catalog.open_namespaces().into_iter())
+        .filter(|namespace| !namespace.flusher.is_requested.load(Ordering::Acquire));
+    if let Some(largest) = unrequested.max_by_key(|namespace| namespace.view().tail.memory_bytes) {
+        maintain::flush_soon(&largest);
+    }
+    let delay_ms = match pressure(total_bytes, budget_bytes, budget_bytes + budget_bytes / 4) {
+        Pressure::None => 0,
+        Pressure::Delay { ms } => ms,
+        Pressure::Refuse => WRITE_DELAY_MS_MAX,
+    };
+    sleep_ms_if_any(delay_ms).await;
 }
 
 /// Does before a write what the background jobs would have done while this node was frozen.

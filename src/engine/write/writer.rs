@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::embed::{self, Payment};
+use super::pressure::limit_all_tails;
 use super::{FirstWrite, PaidVectors};
 use crate::catalog::{Attempt, Catalog, ModelCharge};
 use crate::error::{Code, Result};
@@ -73,6 +74,7 @@ impl Writer {
         paid: &PaidVectors,
     ) -> Result<WriteOutcome> {
         let began_us = self.shared.clock.monotonic_us();
+        limit_all_tails(&self.catalog).await;
         batch.author = batch
             .author
             .filter(|_| self.shared.options.records_authors());

@@ -58,6 +58,7 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
         tracing::warn!(error = error.message(), "serving without traces");
     }
     let mut node = Node::open(&settings, &node_parts).await?;
+    node.enforce_memory_limit(&settings)?;
     let app = ServiceParts::open(&node, &settings).await?;
     let tenancy = Arc::clone(&app.tenancy);
     let (background_tasks, resuming_tenancy) = (Tasks::default(), Arc::clone(&tenancy));

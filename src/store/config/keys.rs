@@ -151,6 +151,7 @@ pub(super) const KEYS: &[Key] = keys![
     compute.background_threads,
     compute.instructions,
     compute.fairness,
+    memory.limit_bytes: Bytes as limit,
     wal.freshness,
     wal.format_level,
     tail.slow_bytes: Bytes as slow_size,

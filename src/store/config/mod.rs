@@ -5,6 +5,7 @@
 //! Read `sections.rs` first, then `load::load`.
 
 mod access;
+mod budgets;
 mod encryption;
 mod environment;
 mod fleet;
@@ -25,6 +26,7 @@ mod tests;
 use serde::Serialize;
 
 pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSettings};
+pub use budgets::{Budgets, MemorySettings};
 pub use encryption::EncryptionSettings;
 pub use environment::Environment;
 pub use fleet::FleetSettings;
@@ -63,6 +65,8 @@ pub struct Settings {
     pub metrics: MetricsSettings,
     /// CPU work.
     pub compute: ComputeSettings,
+    /// The memory limit.
+    pub memory: MemorySettings,
     /// The commit log.
     pub wal: WalSettings,
     /// Committed, unflushed rows.

@@ -143,41 +143,20 @@ impl Default for WalSettings {
 }
 
 /// `[tail]`: memory for committed, unflushed rows.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct TailSettings {
-    /// Tail size at which a namespace's writes are throttled, bytes. Default 128 MiB: two flushes behind.
+    /// Tail size at which a namespace's writes are throttled, bytes. Default 0: two flushes behind.
     pub slow_bytes: u64,
-    /// Tail size at which a namespace's writes are rejected, bytes. Default 256 MiB: queries scan the tail.
+    /// Tail size at which a namespace's writes are rejected, bytes. Default 0: four flushes behind, since queries scan the tail.
     pub max_bytes: u64,
-    /// Limit for all tails combined, bytes. Default 0: a quarter of memory, leaving the rest for queries.
+    /// Limit for all tails combined, bytes. Default 0: a share of the memory limit.
     pub node_bytes: u64,
-}
-
-impl Default for TailSettings {
-    fn default() -> Self {
-        Self {
-            slow_bytes: limits::TAIL_BYTES_SLOW,
-            max_bytes: limits::TAIL_BYTES_MAX,
-            node_bytes: 0,
-        }
-    }
-}
-
-impl TailSettings {
-    /// Returns the budget for all tails on a node with `memory_bytes` of memory: `node_bytes`, or a quarter of memory
-    /// if that is 0. Never less than one full tail.
-    pub fn node_bytes_of(&self, memory_bytes: u64) -> u64 {
-        match self.node_bytes {
-            0 => (memory_bytes / 4).max(self.max_bytes),
-            bytes => bytes,
-        }
-    }
 }
 
 /// `[flush]`: flush triggers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct FlushSettings {
-    /// Tail size that triggers a flush, bytes. Default 64 MiB: large enough for an efficient segment.
+    /// Tail size that triggers a flush, bytes. Default 0: a share of the memory limit, up to the size of an efficient segment.
     pub bytes: u64,
     /// Unflushed commits that trigger a flush, which bounds log replay on open. Default 0: 2,048 for HTTP stores,
     /// 16,384 on a local disk.
@@ -194,7 +173,7 @@ pub struct FlushSettings {
 impl Default for FlushSettings {
     fn default() -> Self {
         Self {
-            bytes: limits::FLUSH_BYTES,
+            bytes: 0,
             slots: 0,
             age_ms: limits::FLUSH_AGE_MS,
             keep_blocks: limits::KEEP_BLOCKS,
@@ -209,17 +188,6 @@ pub struct BulkSettings {
     /// Memory budget for segments buffered and written by bulk loads, bytes. Default 0: a quarter of memory, so that a load on a
     /// large machine leaves little to merge.
     pub memory_bytes: u64,
-}
-
-impl BulkSettings {
-    /// Returns the budget on a node with `memory_bytes` of memory: the setting, or if that is 0, a quarter of memory and at least
-    /// 512 MiB.
-    pub fn memory_bytes_of(&self, memory_bytes: u64) -> u64 {
-        match self.memory_bytes {
-            0 => (memory_bytes / 4).max(limits::BULK_BYTES),
-            bytes => bytes,
-        }
-    }
 }
 
 /// `[retention]`: retention of historical states.
@@ -303,7 +271,7 @@ pub struct CompactionSettings {
     pub fan_in: usize,
     /// Maximum number of segments below half the target size; beyond it they are merged regardless of size. Default 16.
     pub max_segments: usize,
-    /// Target segment size, logical bytes. Default 256 MiB: a merge needs about three times that in memory.
+    /// Target segment size, logical bytes. Default 0: a share of the memory limit, since a merge needs about three times the size.
     pub target_bytes: u64,
     /// Target rows per segment. Default 1,000,000.
     pub target_rows: u64,
@@ -322,7 +290,7 @@ impl Default for CompactionSettings {
             enabled: true,
             fan_in: limits::COMPACTION_FAN_IN,
             max_segments: limits::COMPACTION_SEGMENTS_MAX,
-            target_bytes: limits::COMPACTION_TARGET_BYTES,
+            target_bytes: 0,
             target_rows: limits::COMPACTION_TARGET_ROWS,
             dead_percent: limits::COMPACTION_DEAD_PERCENT,
             dead_rows: limits::COMPACTION_DEAD_ROWS,
@@ -336,7 +304,7 @@ impl Default for CompactionSettings {
 pub struct VectorIndexSettings {
     /// Minimum rows of an index. Default 8,192: fewer are searched about as fast segment by segment.
     pub min_rows: u64,
-    /// Working memory of a build, bytes. Default 512 MiB; less makes smaller partitions.
+    /// Working memory of a build, bytes. Default 0: a share of the memory limit. Less makes smaller partitions.
     pub build_bytes: u64,
     /// Rows in a partition. Default 1,048,576. An index of up to twice as many is built in one piece.
     pub partition_rows: u64,
@@ -346,7 +314,7 @@ impl Default for VectorIndexSettings {
     fn default() -> Self {
         Self {
             min_rows: limits::VECTOR_INDEX_ROWS_MIN,
-            build_bytes: limits::VECTOR_INDEX_BUILD_BYTES,
+            build_bytes: 0,
             partition_rows: limits::VECTOR_INDEX_PARTITION_ROWS,
         }
     }
@@ -450,16 +418,6 @@ impl Default for CacheSettings {
     }
 }
 
-impl CacheSettings {
-    /// Returns the cache size on a node with `memory_bytes` of memory: the configured value, or half of memory if that is 0.
-    pub fn memory_bytes_of(&self, memory_bytes: u64) -> u64 {
-        match self.memory_bytes {
-            0 => (memory_bytes / 2).max(limits::CACHE_BYTES_MIN),
-            bytes => bytes,
-        }
-    }
-}
-
 /// `[query]`: query admission.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct QuerySettings {
@@ -479,17 +437,6 @@ impl Default for QuerySettings {
             max_concurrent: 64,
             max_queue_ms: 800,
             memory_bytes: 0,
-        }
-    }
-}
-
-impl QuerySettings {
-    /// Returns the query budget on a node with `memory_bytes` of memory: the configured value, or if that is 0 a
-    /// quarter of memory but at least a few column windows.
-    pub fn memory_bytes_of(&self, memory_bytes: u64) -> u64 {
-        match self.memory_bytes {
-            0 => (memory_bytes / 4).max(limits::QUERY_BYTES_MIN),
-            bytes => bytes,
         }
     }
 }

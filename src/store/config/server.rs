@@ -18,8 +18,8 @@ pub struct ServerSettings {
     pub scale_to_zero: bool,
     /// Maximum request body size, bytes, both as sent and decoded. Default: the hard limit, which it may not exceed.
     pub max_body_bytes: u64,
-    /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 1 GiB: one
-    /// maximum-size body, which parses into up to three times its size.
+    /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 0: a share of the
+    /// memory limit.
     pub max_inflight_body_bytes: u64,
     /// Temporary files of all Parquet and Arrow uploads together, bytes. Default 32 GiB: several of the largest shards that
     /// data sets come in.
@@ -67,7 +67,7 @@ impl Default for ServerSettings {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 3_000)),
             scale_to_zero: false,
             max_body_bytes: limits::REQUEST_BODY_BYTES_MAX as u64,
-            max_inflight_body_bytes: 1 << 30,
+            max_inflight_body_bytes: 0,
             max_spool_bytes: 32 << 30,
             request_timeout_ms: 60_000,
             shutdown_grace_ms: 20_000,

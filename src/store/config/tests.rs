@@ -403,8 +403,15 @@ fn out_of_range_and_conflicting_settings_are_refused() {
         ("[remote]\nregions = [\"eu\"]", "expected `region=URL`"),
         ("[remote]\nallowed_urls = [\"\"]", "empty entry"),
         ("[remote]\naccess_key_id = \"a\"", "both or neither"),
-        ("[tail]\nslow_bytes = 268435457", "above `tail.max_bytes`"),
-        ("[tail]\nnode_bytes = 1", "too small for one full tail"),
+        (
+            "[tail]\nslow_bytes = 3\nmax_bytes = 2",
+            "above `tail.max_bytes`",
+        ),
+        (
+            "[tail]\nnode_bytes = 1\nmax_bytes = 2",
+            "too small for one full tail",
+        ),
+        ("[memory]\nlimit = \"1MiB\"", "0 or at least 268435456"),
         ("[cache]\nmemory_bytes = 1", "0 or at least 16777216"),
         ("[cache]\ndisk_bytes = 1", "at least 536870912"),
         ("[compute]\nthreads = 5000", "0 to 4096"),
@@ -435,40 +442,6 @@ fn config_file_over_the_size_limit_is_refused() {
     let path = folder.path().join("large.toml");
     std::fs::write(&path, "#".repeat((1 << 20) + 1)).expect("written");
     assert_refused(load(Some(&path), &[]), &["too large", "large.toml"]);
-}
-
-#[test]
-fn node_tail_budget_defaults_to_a_quarter_of_memory_and_at_least_one_tail() {
-    let tail = TailSettings::default();
-    assert_eq!(tail.node_bytes_of(16 << 30), 4 << 30);
-    assert_eq!(tail.node_bytes_of(512 << 20), tail.max_bytes);
-    let explicit_settings = TailSettings {
-        node_bytes: 1 << 30,
-        ..tail
-    };
-    assert_eq!(explicit_settings.node_bytes_of(16 << 30), 1 << 30);
-}
-
-#[test]
-fn bulk_budget_defaults_to_a_quarter_of_memory_with_a_minimum() {
-    let mut bulk = Settings::default().bulk;
-    assert_eq!(bulk.memory_bytes_of(16 << 30), 4 << 30);
-    assert_eq!(bulk.memory_bytes_of(1 << 30), 512 << 20);
-    bulk.memory_bytes = 1 << 20;
-    assert_eq!(bulk.memory_bytes_of(16 << 30), 1 << 20);
-}
-
-#[test]
-fn cache_defaults_to_half_of_memory_with_a_minimum() {
-    let cache = CacheSettings::default();
-    assert_eq!(cache.memory_bytes_of(512 << 20), 256 << 20);
-    assert_eq!(cache.memory_bytes_of(16 << 30), 8 << 30);
-    assert_eq!(cache.memory_bytes_of(1 << 20), 16 << 20);
-    let explicit_settings = CacheSettings {
-        memory_bytes: 1 << 30,
-        ..CacheSettings::default()
-    };
-    assert_eq!(explicit_settings.memory_bytes_of(16 << 30), 1 << 30);
 }
 
 #[test]

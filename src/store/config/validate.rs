@@ -1,8 +1,8 @@
 //! Cross-key validation. Reports all violations at once.
 
 use super::{
-    AuthSettings, CacheSettings, CompactionSettings, RemoteSettings, ServerSettings, Settings,
-    StorageSettings, TailSettings, VectorIndexSettings,
+    AuthSettings, CacheSettings, CompactionSettings, MemorySettings, RemoteSettings,
+    ServerSettings, Settings, StorageSettings, TailSettings, VectorIndexSettings,
 };
 use crate::types::limits;
 
@@ -29,6 +29,7 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_compaction_rate(&settings.compaction, &mut problems);
     check_vector_index(&settings.vector_index, &mut problems);
     check_cache(&settings.cache, &mut problems);
+    check_memory(&settings.memory, &mut problems);
     check_remote(&settings.remote, &mut problems);
     check_erasure(settings, &mut problems);
     super::encryption::check(&settings.encryption, &mut problems);
@@ -70,8 +71,6 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
         ("auth.refresh_ms", settings.auth.refresh_ms),
         ("jwt.refresh_secs", settings.jwt.refresh_secs),
         ("storage.retry_budget_ms", settings.storage.retry_budget_ms),
-        ("tail.slow_bytes", settings.tail.slow_bytes),
-        ("flush.bytes", settings.flush.bytes),
         ("flush.age_ms", settings.flush.age_ms),
         ("backup.keep", settings.backup.keep as u64),
         ("flush.claim_patience_ms", settings.flush.claim_patience_ms),
@@ -249,9 +248,9 @@ fn check_bodies(server: &ServerSettings, problems: &mut Vec<String>) {
             server.max_body_bytes
         ));
     }
-    if server.max_inflight_body_bytes < server.max_body_bytes {
+    if (1..server.max_body_bytes).contains(&server.max_inflight_body_bytes) {
         problems.push(format!(
-            "`server.max_inflight_body_bytes` is too small for one body: expected at least \
+            "`server.max_inflight_body_bytes` is too small for one body: expected 0 or at least \
              `server.max_body_bytes` = {}, found {}",
             server.max_body_bytes, server.max_inflight_body_bytes
         ));
@@ -293,7 +292,7 @@ fn check_storage(storage: &StorageSettings, problems: &mut Vec<String>) {
 }
 
 fn check_tail(tail: &TailSettings, problems: &mut Vec<String>) {
-    if tail.slow_bytes > tail.max_bytes {
+    if tail.max_bytes != 0 && tail.slow_bytes > tail.max_bytes {
         problems.push(format!(
             "`tail.slow_bytes` is above `tail.max_bytes`: expected at most {}, found {}",
             tail.max_bytes, tail.slow_bytes
@@ -322,7 +321,8 @@ fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>)
         ("dead_percent", compaction.dead_percent, 1, 100),
     ];
     for (name, value, min, max) in bounded_settings {
-        if value < min || value > max {
+        let is_share_of_memory = name == "target_bytes" && value == 0;
+        if !is_share_of_memory && !(min..=max).contains(&value) {
             problems.push(format!(
                 "`compaction.{name}` is out of range: expected {min} to {max}, found {value}"
             ));
@@ -337,7 +337,8 @@ fn check_vector_index(index: &VectorIndexSettings, problems: &mut Vec<String>) {
         ("partition_rows", index.partition_rows, 256, 1 << 26),
     ];
     for (name, value, min, max) in bounded_settings {
-        if !(min..=max).contains(&value) {
+        let is_share_of_memory = name == "build_bytes" && value == 0;
+        if !is_share_of_memory && !(min..=max).contains(&value) {
             problems.push(format!(
                 "`vector_index.{name}` is out of range: expected {min} to {max}, found {value}"
             ));
@@ -350,6 +351,16 @@ fn check_compaction_rate(compaction: &CompactionSettings, problems: &mut Vec<Str
     if rate != 0 && rate < min {
         problems.push(format!(
             "`compaction.bytes_per_second` is too small: expected 0 or at least {min}, found {rate}"
+        ));
+    }
+}
+
+fn check_memory(memory: &MemorySettings, problems: &mut Vec<String>) {
+    let min = limits::MEMORY_LIMIT_BYTES_MIN;
+    if (1..min).contains(&memory.limit_bytes) {
+        problems.push(format!(
+            "`memory.limit_bytes` is too small: expected 0 or at least {min}, found {}",
+            memory.limit_bytes
         ));
     }
 }

@@ -1,5 +1,48 @@
-//! Allocator tuning: an early purge for bulk loads, and huge pages for long-lived indexes. Also the size of the memory.
+//! The allocator: the count of each thread's allocations, an early purge, and huge pages for long-lived indexes. Also the size of the memory.
 #![allow(unsafe_code)]
+
+#[cfg(feature = "mimalloc")]
+pub use counting::CountingAllocator;
+
+#[cfg(feature = "mimalloc")]
+mod counting {
+    use std::alloc::{GlobalAlloc, Layout};
+
+    use mimalloc::MiMalloc;
+
+    use crate::error::allowance::record;
+
+    /// mimalloc, with the count on which [allowances](crate::error::allowance) rest.
+    #[derive(Debug)]
+    pub struct CountingAllocator;
+
+    // SAFETY: every call goes to mimalloc unchanged, and `record` neither allocates nor unwinds.
+    unsafe impl GlobalAlloc for CountingAllocator {
+        unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+            record(layout.size() as i64);
+            // SAFETY: the caller's.
+            unsafe { MiMalloc.alloc(layout) }
+        }
+
+        unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+            record(layout.size() as i64);
+            // SAFETY: the caller's.
+            unsafe { MiMalloc.alloc_zeroed(layout) }
+        }
+
+        unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+            record(-(layout.size() as i64));
+            // SAFETY: the caller's.
+            unsafe { MiMalloc.dealloc(block, layout) }
+        }
+
+        unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+            record(new_size as i64 - layout.size() as i64);
+            // SAFETY: the caller's.
+            unsafe { MiMalloc.realloc(block, layout, new_size) }
+        }
+    }
+}
 
 /// Returns mimalloc's freed memory to the OS at once. By itself mimalloc keeps it for a second, which saves page faults but nearly
 /// doubles the memory of a bulk load.
@@ -48,6 +91,17 @@ pub fn use_huge_pages(array: &[u8]) {
 /// Does nothing: only Linux has transparent huge pages.
 #[cfg(not(target_os = "linux"))]
 pub fn use_huge_pages(_array: &[u8]) {}
+
+/// The size of a page in bytes, on Linux.
+pub(super) fn page_bytes() -> Option<u64> {
+    #[cfg(target_os = "linux")]
+    {
+        // SAFETY: `sysconf` takes no pointer and changes nothing.
+        u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()
+    }
+    #[cfg(not(target_os = "linux"))]
+    None
+}
 
 /// The machine's memory in bytes, if the system reports it.
 pub(super) fn physical_bytes() -> Option<u64> {

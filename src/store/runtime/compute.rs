@@ -13,10 +13,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use futures::future::try_join_all;
 
-use self::lane::{ErasedOutput, ErasedWork, JobOutcome, Lane, panic_error};
-use super::WorkClass;
+use self::lane::{ErasedOutput, ErasedWork, JobOutcome, Lane, panic_error, run_allowed};
 use super::fairness::{CpuShare, FairLane};
 use super::scheduler::Priority;
+use super::{RequestTimes, WorkClass};
 use crate::boxed;
 use crate::error::{Error, Result};
 
@@ -137,7 +137,7 @@ impl ComputePool {
 
     /// Runs `work` in the lane of the current [`WorkClass`] and returns its result.
     ///
-    /// Errors: `Internal` if `work` panics; the thread survives. Cancel safe: queued work is skipped; running work
+    /// Errors: `Internal` if `work` panics; the thread survives. For a request, those of its [allowance](crate::error::allowance). Cancel safe: queued work is skipped; running work
     /// ends at its next [`checkpoint`](crate::error::cancellation::checkpoint), or completes and its result is dropped.
     pub async fn run<T, F>(&self, work: F) -> Result<T>
     where
@@ -176,7 +176,8 @@ impl ComputePool {
         if bytes > INLINE_BYTES_MAX || self.demoted_lane().is_some() {
             return self.run(work).await;
         }
-        catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic))
+        let work = || run_allowed(RequestTimes::current().is_some(), work);
+        catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic))?
     }
 
     /// Runs all `jobs` in parallel and returns their results in the same order.

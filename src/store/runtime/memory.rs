@@ -1,9 +1,10 @@
-//! Detects the memory size, from which settings left at 0 are derived.
+//! Detects the memory that the process may use, from which settings left at 0 are derived, and the memory that it does use.
 
 use std::path::Path;
 use std::sync::OnceLock;
 
 use super::allocator;
+use crate::config::{Budgets, Settings};
 
 /// Assumed if the operating system reports no size, bytes.
 const FALLBACK_BYTES: u64 = 4 << 30;
@@ -16,6 +17,18 @@ pub fn memory_bytes() -> u64 {
         tracing::info!(bytes, source, "memory size for default settings");
         bytes
     })
+}
+
+/// Resolves the budgets of this process.
+pub fn budgets(settings: &Settings) -> Budgets {
+    Budgets::new(settings, memory_bytes())
+}
+
+/// The resident memory of this process, if the system reports it as Linux does.
+pub(super) fn resident_bytes() -> Option<u64> {
+    let sizes = std::fs::read_to_string("/proc/self/statm").ok()?;
+    let n_pages: u64 = sizes.split(' ').nth(1)?.parse().ok()?;
+    Some(n_pages * allocator::page_bytes()?)
 }
 
 /// Returns the size and its source. `physical` is the machine's, for systems without `/proc`.

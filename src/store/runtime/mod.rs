@@ -14,6 +14,7 @@ pub mod fairness;
 pub mod fork;
 pub mod in_place;
 pub mod memory;
+pub mod memory_limit;
 pub mod meter;
 pub mod open_files;
 pub mod permit;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::clock::within_ms;
+use super::memory_limit::{self, Claim, LARGE_BYTES_MIN};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::lock::Mutex;
 
@@ -15,13 +16,16 @@ const UNIT_BYTES: u64 = 4 << 10;
 /// Retry delay suggested to rejected callers, milliseconds.
 const RETRY_AFTER_MS: u64 = 1_000;
 
-/// A byte budget, shared by clones. Reservations are served in FIFO order, so small ones cannot starve a large one.
+/// A byte budget, shared by clones. Reservations are served in FIFO order, so small ones cannot starve a large one. A large
+/// one also needs room under the [limit of the process](super::memory_limit).
 #[derive(Debug, Clone)]
 pub struct MemoryBudget {
     purpose: &'static str,
     /// The whole budget, or the smallest of `shares`.
     total_units: u32,
     wait_ms: u64,
+    /// The size from which a reservation needs room under the limit of the process.
+    large_bytes: u64,
     units: Arc<Semaphore>,
     /// The shares that reservations count against too.
     shares: Vec<Arc<Semaphore>>,
@@ -42,6 +46,7 @@ pub struct Permit {
     bytes: u64,
     units: OwnedSemaphorePermit,
     shares: Vec<OwnedSemaphorePermit>,
+    _claim: Option<Arc<Claim>>,
 }
 
 /// A reservation that grows and shrinks with a buffer. Never waits, because it is resized on compute threads.
@@ -113,12 +118,23 @@ impl MemoryBudget {
             purpose,
             total_units,
             wait_ms,
+            large_bytes: LARGE_BYTES_MIN,
             units: Arc::new(Semaphore::new(total_units as usize)),
             shares: Vec::new(),
             holder_shares: Arc::new(HolderShares {
                 budget_units: total_units,
                 shares: Mutex::default(),
             }),
+        }
+    }
+
+    /// Makes this a budget for the steps of work that was admitted already. They never wait for room under the limit of the process,
+    /// since only their end frees the memory of that work.
+    #[must_use]
+    pub fn for_admitted_work(self) -> Self {
+        Self {
+            large_bytes: u64::MAX,
+            ..self
         }
     }
 
@@ -164,10 +180,15 @@ impl MemoryBudget {
                 bytes,
                 units,
                 shares,
+                _claim: None,
             })
         };
         match within_ms(self.wait_ms, acquire).await {
-            Some(Ok(permit)) => Ok(permit),
+            Some(Ok(permit)) if bytes < self.large_bytes => Ok(permit),
+            Some(Ok(permit)) => Ok(Permit {
+                _claim: Box::pin(memory_limit::claim(bytes, self.wait_ms)).await?,
+                ..permit
+            }),
             Some(Err(_)) => Err(Error::internal(format!(
                 "the memory for {} is closed",
                 self.purpose
@@ -194,8 +215,15 @@ impl MemoryBudget {
             let permit = Arc::clone(semaphore).try_acquire_many_owned(units);
             permit.map_err(|_| self.exhausted_error(bytes, 0))
         };
+        let claim = if needed_bytes < self.large_bytes {
+            None
+        } else {
+            memory_limit::try_claim(bytes)?
+        };
         Ok(Permit {
             bytes,
+            // A holder that grows allocates each step at once.
+            _claim: if held_bytes == 0 { claim } else { None },
             shares: self.shares.iter().map(acquire).collect::<Result<_>>()?,
             units: acquire(&self.units)?,
         })

@@ -7,6 +7,7 @@ mod compaction;
 mod fleet;
 mod gc;
 mod history;
+mod memory;
 mod models;
 mod query;
 mod trace;
@@ -24,6 +25,7 @@ pub use compaction::CompactionMetrics;
 pub use fleet::FleetMetrics;
 pub use gc::GcMetrics;
 pub use history::{BackupOperation, HistoryMetrics, HistoryOperation};
+pub use memory::MemoryMetrics;
 pub use models::ModelMetrics;
 pub use query::QueryMetrics;
 pub use trace::TraceMetrics;
@@ -59,6 +61,8 @@ pub struct Metrics {
     pub namespace: NamespaceMetrics,
     /// The cache of segment files; shared with the store.
     pub cache: CacheMetrics,
+    /// The memory limit.
+    pub memory: MemoryMetrics,
     /// Flushes.
     pub flush: FlushMetrics,
     /// Index builds for existing segments.
@@ -93,6 +97,7 @@ impl Metrics {
             query: QueryMetrics::new(&mut registrar)?,
             namespace: NamespaceMetrics::new(&mut registrar)?,
             cache: CacheMetrics::new(&mut registrar)?,
+            memory: MemoryMetrics::new(&mut registrar)?,
             flush: FlushMetrics::new(&mut registrar)?,
             index_build: IndexBuildMetrics::new(&mut registrar)?,
             compaction: CompactionMetrics::new(&mut registrar)?,

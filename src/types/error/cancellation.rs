@@ -41,16 +41,20 @@ impl Cancellation {
     }
 }
 
-/// Ends the computation of this thread if it is cancelled. Belongs in each loop whose length a request can multiply, where no
-/// shared state is half changed.
+/// Ends the computation of this thread if it is cancelled, or has passed its [allowance](super::allowance). Belongs in each loop whose
+/// length a request can multiply, where no shared state is half changed.
 ///
-/// Does nothing outside [`Cancellation::run`], or in a program that aborts on a panic.
+/// Does nothing outside [`Cancellation::run`] and an allowance, or in a program that aborts on a panic.
 #[inline]
 pub fn checkpoint() {
     let is_cancelled = |current: &Option<Cancellation>| {
         (current.as_ref()).is_some_and(|signal| signal.0.load(Ordering::Relaxed))
     };
-    if cfg!(panic = "unwind") && CURRENT.with_borrow(is_cancelled) {
+    if !cfg!(panic = "unwind") {
+        return;
+    }
+    super::allowance::check();
+    if CURRENT.with_borrow(is_cancelled) {
         // Unlike a panic, this prints nothing.
         resume_unwind(Box::new("cancelled"));
     }

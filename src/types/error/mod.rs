@@ -4,6 +4,7 @@
 //! tells a human what happened (lower case, no full stop, names the thing, gives expected and found),
 //! the *source* tells a developer why. `Display` never repeats the source.
 
+pub mod allowance;
 pub mod cancellation;
 mod code;
 mod fact;

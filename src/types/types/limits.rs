@@ -99,6 +99,8 @@ pub const ALIASES_MAX: usize = 32;
 /// Largest request body, in bytes, as sent and decoded: one request is one slot until larger requests are
 /// split into parts.
 pub const REQUEST_BODY_BYTES_MAX: usize = 256 << 20;
+/// Default memory for the bodies of all requests on a large machine: one of the largest size, which parses into up to three times that.
+pub const INFLIGHT_BODY_BYTES: u64 = 1 << 30;
 /// Maximum number of operations in one write: each is validated alone, under the lock of the log.
 pub const OPERATIONS_MAX: usize = 50_000;
 /// Versions of a document in one response.
@@ -271,9 +273,9 @@ pub const CACHE_BYTES_DEFAULT_MAX: u64 = 512 << 20;
 pub const RESULT_CACHE_BYTES: u64 = 32 << 20;
 /// Default memory budget for the columns and documents read by concurrent queries.
 pub const QUERY_BYTES_DEFAULT: u64 = 1 << 30;
-/// Minimum query memory budget: a few column windows.
-pub const QUERY_BYTES_MIN: u64 = 64 << 20;
 /// Minimum cache size: a smaller cache would hold little more than the request in flight.
 pub const CACHE_BYTES_MIN: u64 = 16 << 20;
+/// Smallest `memory.limit`. The program and its threads take about a quarter of it.
+pub const MEMORY_LIMIT_BYTES_MIN: u64 = 256 << 20;
 /// Minimum disk cache size: eviction frees an eighth of a share at a time.
 pub const CACHE_DISK_BYTES_MIN: u64 = 512 << 20;

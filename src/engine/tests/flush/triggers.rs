@@ -51,3 +51,31 @@ async fn tail_that_fills_during_a_flush_is_flushed_without_a_further_write() {
     sleep_ms(1_000).await;
     assert_eq!(view(&engine).await.tail.live_rows, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn writes_to_many_open_namespaces_keep_their_tails_near_the_budget_of_the_node() {
+    const BUDGET_BYTES: u64 = 256 << 10;
+    let world = World {
+        compute: Arc::new(ComputePool::inline()),
+        ..world_on(memory(), 1)
+    };
+    let tail_bytes = world.metrics.namespace.tail_bytes.clone();
+    let options = EngineOptions {
+        node_tail_bytes: BUDGET_BYTES,
+        ..EngineOptions::default()
+    };
+    let engine = Engine::new(world, options);
+    let names = ["a", "b", "c", "d"].map(|name| NamespaceName::parse(name).expect("a name"));
+    let mut peak_bytes = 0;
+    for first_id in (0..10_000).step_by(100) {
+        for name in &names {
+            let batch = upsert((first_id..first_id + 100).map(|id| (id, id)));
+            engine.write(name, batch, None).await.expect("a commit");
+            peak_bytes = peak_bytes.max(tail_bytes.get() as u64);
+        }
+    }
+    assert!(
+        (BUDGET_BYTES..BUDGET_BYTES * 5 / 4).contains(&peak_bytes),
+        "{peak_bytes}"
+    );
+}

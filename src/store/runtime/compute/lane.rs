@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::queue::{JobQueue, Tenant, Worker};
 use crate::error::cancellation::Cancellation;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, allowance};
 use crate::runtime::fairness::{CpuShare, FairLane};
 use crate::runtime::scheduler::{self, Priority};
 use crate::runtime::{RequestTimes, Wait};
@@ -142,7 +142,8 @@ fn run_charged(
     times: Option<RequestTimes>,
 ) -> Result<ErasedOutput> {
     let start_us = scheduler::thread_cpu_us();
-    let outcome = cancellation.run(work).map_err(|panic| panic_error(&*panic));
+    let outcome = cancellation.run(|| run_allowed(times.is_some(), work));
+    let outcome = outcome.unwrap_or_else(|panic| Err(panic_error(&*panic)));
     let cpu_us = scheduler::thread_cpu_us().saturating_sub(start_us);
     if let Some(share) = share {
         share.charge(cpu_us);
@@ -151,6 +152,15 @@ fn run_charged(
         times.charge(cpu_us);
     }
     outcome
+}
+
+/// Runs work within the allowance of memory if a request waits for it. Other work is bounded by its budget, and is never ended.
+pub(super) fn run_allowed<T>(is_for_request: bool, work: impl FnOnce() -> T) -> Result<T> {
+    if is_for_request {
+        allowance::within(u64::MAX, work)
+    } else {
+        Ok(work())
+    }
 }
 
 pub(super) fn panic_error(panic: &(dyn Any + Send)) -> Error {

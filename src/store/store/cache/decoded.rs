@@ -12,6 +12,8 @@ use crate::types::lock::Mutex;
 /// Decoded values, keyed by object path. A path's content never changes.
 pub struct ValueCache {
     capacity_bytes: u64,
+    /// A lower capacity, while memory is short.
+    ceiling_bytes: AtomicU64,
     /// Logical clock: table accesses get even times, shortcut hits the odd times in between.
     clock: AtomicU64,
     table: Mutex<Table>,
@@ -65,6 +67,7 @@ impl ValueCache {
     pub fn new(capacity_bytes: u64) -> Self {
         Self {
             capacity_bytes,
+            ceiling_bytes: AtomicU64::new(u64::MAX),
             clock: AtomicU64::new(0),
             table: Mutex::default(),
         }
@@ -120,18 +123,10 @@ impl ValueCache {
     ) {
         let mut table = self.table.lock();
         table.remove(path);
-        while table.used_bytes + bytes > self.capacity_bytes {
-            if priority == Priority::Low {
-                return;
-            }
-            let Some((_, queued_at, oldest_key)) = table.eviction_order.first().cloned() else {
-                break;
-            };
-            let is_used = |entry: &Arc<Entry>| entry.used_at.load(Ordering::Relaxed) > queued_at;
-            if let Some(entry) = table.remove(&oldest_key).filter(is_used) {
-                table.add(oldest_key, entry);
-            }
+        if priority == Priority::Low && table.used_bytes + bytes > self.capacity_bytes() {
+            return;
         }
+        table.make_room(bytes, self.capacity_bytes());
         let used_at = AtomicU64::new(self.tick());
         table.add(
             Arc::clone(path),
@@ -159,9 +154,16 @@ impl ValueCache {
         }
     }
 
+    /// Lowers the capacity to `bytes`, until the next call.
+    pub(super) fn set_ceiling(&self, bytes: u64) {
+        self.ceiling_bytes.store(bytes, Ordering::Relaxed);
+        self.table.lock().make_room(0, bytes);
+    }
+
     /// The capacity, bytes.
     pub fn capacity_bytes(&self) -> u64 {
         self.capacity_bytes
+            .min(self.ceiling_bytes.load(Ordering::Relaxed))
     }
 
     /// The total size of the cached values, bytes.
@@ -171,6 +173,19 @@ impl ValueCache {
 }
 
 impl Table {
+    /// Evicts until `bytes` more fit, or nothing is left.
+    fn make_room(&mut self, bytes: u64, capacity_bytes: u64) {
+        while self.used_bytes + bytes > capacity_bytes {
+            let Some((_, queued_at, oldest_key)) = self.eviction_order.first().cloned() else {
+                break;
+            };
+            let is_used = |entry: &Arc<Entry>| entry.used_at.load(Ordering::Relaxed) > queued_at;
+            if let Some(entry) = self.remove(&oldest_key).filter(is_used) {
+                self.add(oldest_key, entry);
+            }
+        }
+    }
+
     fn add(&mut self, path: Arc<str>, entry: Arc<Entry>) {
         let queued_at = entry.used_at.load(Ordering::Relaxed);
         self.used_bytes += entry.bytes;

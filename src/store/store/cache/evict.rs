@@ -2,9 +2,11 @@
 //! empties the whole cache instead, since foyer cannot overwrite one part.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use super::{BlockCache, ClearStamp};
 use crate::error::Result;
+use crate::runtime::memory_limit::ShrinkableCache;
 use crate::types::ObjectRef;
 use crate::types::lock::Mutex;
 
@@ -62,6 +64,19 @@ impl BlockCache {
     /// Evicts vector codes under the prefix `path`, except those matching `should_keep`.
     pub fn evict_codes(&self, path: &str, should_keep: impl Fn(&str) -> bool) {
         self.0.codes.remove_below(path, should_keep);
+        self.0.resize_blocks();
+    }
+}
+
+/// Blocks go first, down to an eighth. Footers and filter results stay: they are small, and every query needs them.
+impl ShrinkableCache for BlockCache {
+    fn shrinkable_bytes(&self) -> u64 {
+        self.0.memory.used_bytes() + self.0.codes.used_bytes()
+    }
+
+    fn set_ceiling(&self, bytes: u64) {
+        self.0.ceiling_bytes.store(bytes, Ordering::Relaxed);
+        self.0.codes.set_ceiling(bytes - bytes / 8);
         self.0.resize_blocks();
     }
 }

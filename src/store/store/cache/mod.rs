@@ -153,6 +153,8 @@ struct Inner {
     /// The size of one of the [`VALUE_STEPS`], of which blocks never get the first, and the further ones that have been needed.
     value_step_bytes: u64,
     n_value_steps: AtomicU64,
+    /// The most that blocks and codes may take while memory is short.
+    ceiling_bytes: AtomicU64,
     rekeyed: RekeyedFiles,
     selected_bytes_max: u64,
     scan_bytes: u64,
@@ -205,6 +207,7 @@ impl BlockCache {
             decoded: ValueCache::new(limits.decoded_bytes),
             selected: ValueCache::new(limits.selected_bytes),
             codes: ValueCache::new(codes_bytes),
+            ceiling_bytes: AtomicU64::new(u64::MAX),
             rekeyed: RekeyedFiles::default(),
             selected_bytes_max: limits.selected_bytes / 4,
             scan_bytes: limits.scan_bytes,
@@ -220,7 +223,8 @@ impl BlockCache {
                 "block reads",
                 limits.in_flight_bytes.max(min_in_flight_bytes),
                 limits.wait_ms,
-            ),
+            )
+            .for_admitted_work(),
             work: MemoryBudget::new("reading rows", limits.work_bytes, limits.wait_ms),
             wait_ms: limits.wait_ms,
             metrics,
@@ -454,8 +458,11 @@ impl BlockCache {
 impl Inner {
     /// Resizes the block tier to the memory that codes and values leave.
     fn resize_blocks(&self) {
-        self.memory
-            .lend_capacity(|| self.codes.used_bytes() + self.value_bytes());
+        self.memory.lend_capacity(|| {
+            let ceiling_bytes = self.ceiling_bytes.load(Ordering::Relaxed);
+            let withheld_bytes = self.memory.capacity_bytes().saturating_sub(ceiling_bytes);
+            self.codes.used_bytes() + self.value_bytes().max(withheld_bytes)
+        });
         let used_bytes = self.codes.used_bytes();
         self.metrics.code_bytes.set(used_bytes as i64);
     }

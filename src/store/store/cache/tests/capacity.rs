@@ -1,6 +1,7 @@
 //! The limits on the memory of the cache.
 
 use super::*;
+use crate::runtime::memory_limit::ShrinkableCache;
 
 #[tokio::test]
 async fn cache_stays_within_capacity_and_reports_its_usage() {
@@ -37,4 +38,31 @@ async fn blocks_borrow_the_memory_of_values_until_those_need_it() {
     }
     assert_eq!(cache.room_bytes(), limits.capacity_bytes);
     assert!(cache.used_bytes() > limits.codes_bytes - 2 * BLOCK);
+}
+
+#[tokio::test]
+async fn ceiling_evicts_blocks_before_codes_and_is_lifted_again() {
+    const MIB: u64 = 1 << 20;
+    let setup = Setup::with_limits(CacheLimits::of_total(16 * MIB), FaultRates::default(), 0).await;
+    let cache = &setup.cache;
+    let bytes = content(32 * MIB);
+    let large_file = file("seg/b.idx", &bytes);
+    cache.keep_codes(&"codes".into(), Arc::new(()), 4 * MIB);
+    for (ceiling_bytes, code_bytes) in [(8 * MIB, 4 * MIB), (2 * MIB, 0)] {
+        cache.take_blocks(&large_file, 0, &bytes);
+        cache.set_ceiling(ceiling_bytes);
+        assert!(cache.shrinkable_bytes() <= ceiling_bytes);
+        cache.take_blocks(&large_file, 0, &bytes);
+        assert!(cache.shrinkable_bytes() <= ceiling_bytes);
+        assert_eq!(cache.shrinkable_bytes() - cache.used_bytes(), code_bytes);
+        assert!(cache.codes_room_bytes() < ceiling_bytes);
+        assert_eq!(
+            setup.read(0..BYTES).await.expect("it is there"),
+            setup.content
+        );
+    }
+    cache.set_ceiling(u64::MAX);
+    cache.take_blocks(&large_file, 0, &bytes);
+    assert!(cache.used_bytes() > 14 * MIB);
+    assert_eq!(cache.codes_room_bytes(), 6 * MIB);
 }

@@ -1,0 +1,155 @@
+//! The division of the memory limit. A budget whose setting is 0 gets a share of the limit.
+//!
+//! The shares of background work add up to what a server can hold at once, since none of that work is ever refused. The caches and
+//! the budgets of requests overlap with them: see `runtime/memory_limit.rs`.
+
+use serde::Serialize;
+
+use super::Settings;
+use crate::types::limits;
+
+/// The share of one namespace's full tail. A flush takes about three times the tail.
+const TAIL_DIVISOR: u64 = 16;
+/// Below this limit, bulk loads get half their usual share: the program and the other background work leave no more.
+const SMALL_LIMIT_BYTES: u64 = 4 << 30;
+
+/// `[memory]`: the memory of the process.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct MemorySettings {
+    /// Limit of a server's resident memory, of which the other budgets are shares, bytes. Default 0: the container's or the machine's.
+    pub limit_bytes: u64,
+}
+
+/// The budgets of a node, all in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Budgets {
+    /// `memory.limit`.
+    pub limit_bytes: u64,
+    /// `cache.memory`.
+    pub cache_bytes: u64,
+    /// `query.memory`.
+    pub query_bytes: u64,
+    /// `server.max_inflight_body_size`.
+    pub body_bytes: u64,
+    /// `flush.size`.
+    pub flush_bytes: u64,
+    /// `tail.slow_size`.
+    pub tail_slow_bytes: u64,
+    /// `tail.max_size`.
+    pub tail_max_bytes: u64,
+    /// `tail.node_size`.
+    pub node_tail_bytes: u64,
+    /// `bulk.memory`.
+    pub bulk_bytes: u64,
+    /// `compaction.target_size`.
+    pub segment_bytes: u64,
+    /// `vector_index.build_memory`.
+    pub index_build_bytes: u64,
+}
+
+fn setting_or(setting: u64, default: u64) -> u64 {
+    if setting == 0 { default } else { setting }
+}
+
+impl Budgets {
+    /// Resolves the settings of a process whose container or machine has `available_bytes`.
+    pub fn new(settings: &Settings, available_bytes: u64) -> Self {
+        let limit_bytes = setting_or(settings.memory.limit_bytes, available_bytes);
+        let shared_bytes = limit_bytes.max(limits::MEMORY_LIMIT_BYTES_MIN);
+        let share = |divisor: u64, max_bytes: u64| (shared_bytes / divisor).min(max_bytes);
+        let bulk_divisor = if shared_bytes < SMALL_LIMIT_BYTES {
+            8
+        } else {
+            4
+        };
+        let tail = &settings.tail;
+        // A default never contradicts a size of the tail that is set.
+        let default_tail_bytes =
+            share(TAIL_DIVISOR, limits::TAIL_BYTES_MAX).min(setting_or(tail.node_bytes, u64::MAX));
+        let tail_max_bytes = setting_or(tail.max_bytes, default_tail_bytes.max(tail.slow_bytes));
+        let default_slow_bytes =
+            share(2 * TAIL_DIVISOR, limits::TAIL_BYTES_SLOW).min(tail_max_bytes);
+        Self {
+            limit_bytes,
+            cache_bytes: setting_or(settings.cache.memory_bytes, shared_bytes / 2),
+            query_bytes: setting_or(settings.query.memory_bytes, shared_bytes / 4),
+            body_bytes: setting_or(
+                settings.server.max_inflight_body_bytes,
+                share(4, limits::INFLIGHT_BODY_BYTES),
+            ),
+            flush_bytes: setting_or(
+                settings.flush.bytes,
+                share(4 * TAIL_DIVISOR, limits::FLUSH_BYTES),
+            ),
+            tail_slow_bytes: setting_or(tail.slow_bytes, default_slow_bytes),
+            tail_max_bytes,
+            node_tail_bytes: setting_or(tail.node_bytes, (shared_bytes / 4).max(tail_max_bytes)),
+            bulk_bytes: setting_or(settings.bulk.memory_bytes, shared_bytes / bulk_divisor),
+            segment_bytes: setting_or(
+                settings.compaction.target_bytes,
+                share(16, limits::COMPACTION_TARGET_BYTES),
+            ),
+            index_build_bytes: setting_or(
+                settings.vector_index.build_bytes,
+                share(8, limits::VECTOR_INDEX_BUILD_BYTES),
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn large_machine_gets_the_sizes_that_are_best_for_speed() {
+        let budgets = Budgets::new(&Settings::default(), 16 << 30);
+        assert_eq!(budgets.limit_bytes, 16 << 30);
+        assert_eq!(budgets.cache_bytes, 8 << 30);
+        assert_eq!(budgets.bulk_bytes, 4 << 30);
+        assert_eq!(budgets.body_bytes, 1 << 30);
+        assert_eq!(budgets.flush_bytes, 64 * MIB);
+        assert_eq!(budgets.tail_max_bytes, 256 * MIB);
+        assert_eq!(budgets.segment_bytes, 256 * MIB);
+        assert_eq!(budgets.index_build_bytes, 512 * MIB);
+    }
+
+    #[test]
+    fn limit_stands_for_the_size_of_the_machine_and_other_settings_override_their_share() {
+        let mut settings = Settings::default();
+        let small_machine = Budgets::new(&settings, 1 << 30);
+        assert_eq!(small_machine.cache_bytes, 512 * MIB);
+        settings.memory.limit_bytes = 1 << 30;
+        assert_eq!(Budgets::new(&settings, 64 << 30), small_machine);
+        settings.cache.memory_bytes = 900 * MIB;
+        let expected = Budgets {
+            cache_bytes: 900 * MIB,
+            ..small_machine
+        };
+        assert_eq!(Budgets::new(&settings, 64 << 30), expected);
+    }
+
+    #[test]
+    fn sizes_of_the_tail_stay_in_order_whichever_one_is_set() {
+        for bytes in [1, MIB, 200 * MIB, 8 << 30] {
+            for position in 0..3 {
+                let mut settings = Settings::default();
+                let tail = &mut settings.tail;
+                *[
+                    &mut tail.slow_bytes,
+                    &mut tail.max_bytes,
+                    &mut tail.node_bytes,
+                ][position] = bytes;
+                let budgets = Budgets::new(&settings, 1 << 30);
+                let sizes = [
+                    budgets.tail_slow_bytes,
+                    budgets.tail_max_bytes,
+                    budgets.node_tail_bytes,
+                ];
+                assert!(sizes.is_sorted() && sizes[position] == bytes, "{sizes:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Holds the resident memory of a server under its limit.
+//!
+//! The budgets bound each kind of work, and together exceed the limit. So the real use decides, in three steps: the cache shrinks, then
+//! large reservations of every budget wait or fail, and at last large computations of requests are ended. `policy.rs` has the thresholds.
+//!
+//! Memory belongs to the process, so there is one limit. A program that embeds the engine has none, since most of its memory is its own.
+
+mod policy;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+use self::policy::Usage;
+use super::clock::sleep_ms;
+use super::{Wait, allocator, memory};
+use crate::config::Budgets;
+use crate::error::{Error, Result, allowance};
+use crate::telemetry::metrics::MemoryMetrics;
+use crate::types::Clock;
+use crate::types::lock::Mutex;
+
+/// Smaller reservations are never held up, so that small requests go on and free what they hold.
+pub(super) const LARGE_BYTES_MIN: u64 = 1 << 20;
+/// The time after which a reservation is taken to show in the resident memory, milliseconds.
+const CLAIM_MS: u64 = 500;
+/// The time between two attempts of a waiting reservation, milliseconds.
+const RETRY_MS: u64 = 20;
+/// The time after a change of the cache's size in which the cache does not grow, milliseconds.
+const GROWTH_PAUSE_MS: u64 = 1_000;
+
+static PROCESS_LIMIT: OnceLock<(MemoryLimit, Thread)> = OnceLock::new();
+
+/// A cache that gives way to work.
+pub trait ShrinkableCache: Send + Sync {
+    /// The memory that the cache could give up now, bytes.
+    fn shrinkable_bytes(&self) -> u64;
+    /// Evicts down to `bytes`, and stays below. `u64::MAX` restores the configured size.
+    fn set_ceiling(&self, bytes: u64);
+}
+
+/// Memory that was reserved, and may not have been allocated yet.
+#[derive(Debug)]
+pub(super) struct Claim {
+    bytes: u64,
+    since_ms: u64,
+}
+
+struct MemoryLimit {
+    limit_bytes: u64,
+    clock: Arc<dyn Clock>,
+    metrics: MemoryMetrics,
+    claims: Mutex<Vec<Weak<Claim>>>,
+    /// The cache's shrinkable memory at the last look.
+    cache_bytes: AtomicU64,
+}
+
+/// Starts to hold the limit, for as long as the cache lives. Where the system reports no resident memory, only the allowance of a
+/// computation is set. Errors: `Internal` if the thread cannot start.
+pub fn enforce(
+    budgets: &Budgets,
+    cache: Weak<dyn ShrinkableCache>,
+    clock: Arc<dyn Clock>,
+    metrics: MemoryMetrics,
+) -> Result<()> {
+    metrics.limit_bytes.set(budgets.limit_bytes as i64);
+    allowance::set_max_bytes(budgets.body_bytes.max(policy::ALLOWANCE_BYTES_MIN));
+    if memory::resident_bytes().is_none() {
+        return Ok(());
+    }
+    let watcher = thread::Builder::new()
+        .name("memory-limit".to_owned())
+        .spawn(move || PROCESS_LIMIT.wait().0.watch(&cache))
+        .map_err(|error| {
+            Error::internal("cannot start the thread `memory-limit`").with_source(error)
+        })?;
+    let limit = MemoryLimit {
+        limit_bytes: budgets.limit_bytes,
+        clock,
+        metrics,
+        claims: Mutex::default(),
+        cache_bytes: AtomicU64::new(0),
+    };
+    PROCESS_LIMIT
+        .set((limit, watcher.thread().clone()))
+        .map_err(|_| Error::internal("the process has a memory limit already"))
+}
+
+/// Admits a large reservation if the process has room for it. Errors: `Unavailable` with a retry delay.
+pub(super) fn try_claim(bytes: u64) -> Result<Option<Arc<Claim>>> {
+    let Some((limit, watcher)) = PROCESS_LIMIT.get() else {
+        return Ok(None);
+    };
+    let claim = limit.try_claim(bytes, watcher);
+    claim.map(Some).ok_or_else(|| limit.refusal(bytes))
+}
+
+/// Like `try_claim`, but waits up to `wait_ms` for room. Cancel safe.
+pub(super) async fn claim(bytes: u64, wait_ms: u64) -> Result<Option<Arc<Claim>>> {
+    let Some((limit, watcher)) = PROCESS_LIMIT.get() else {
+        return Ok(None);
+    };
+    let deadline_ms = limit.clock.monotonic_ms().saturating_add(wait_ms);
+    let mut is_counted = false;
+    loop {
+        if let Some(claim) = limit.try_claim(bytes, watcher) {
+            return Ok(Some(claim));
+        }
+        if limit.clock.monotonic_ms() >= deadline_ms {
+            return Err(limit.refusal(bytes));
+        }
+        if !std::mem::replace(&mut is_counted, true) {
+            limit.metrics.waits_total.inc();
+        }
+        let _wait = Wait::Admission.begin();
+        sleep_ms(RETRY_MS).await;
+    }
+}
+
+impl MemoryLimit {
+    /// Measures the process, and forgets the claims that have ended.
+    fn usage(&self, claims: &mut Vec<Weak<Claim>>) -> Usage {
+        let now_ms = self.clock.monotonic_ms();
+        let mut claimed_bytes = 0;
+        claims.retain(|claim| match claim.upgrade() {
+            Some(claim) if now_ms < claim.since_ms + CLAIM_MS => {
+                claimed_bytes += claim.bytes;
+                true
+            }
+            _ => false,
+        });
+        Usage {
+            limit_bytes: self.limit_bytes,
+            resident_bytes: memory::resident_bytes().unwrap_or_default(),
+            claimed_bytes,
+            cache_bytes: self.cache_bytes.load(Ordering::Relaxed),
+        }
+    }
+
+    fn try_claim(&self, bytes: u64, watcher: &Thread) -> Option<Arc<Claim>> {
+        let mut claims = self.claims.lock();
+        let mut usage = self.usage(&mut claims);
+        let bytes = usage.counted_bytes(bytes);
+        usage.claimed_bytes += bytes;
+        if usage.excess_bytes() > 0 {
+            watcher.unpark();
+        }
+        if !usage.has_room() {
+            return None;
+        }
+        let claim = Arc::new(Claim {
+            bytes,
+            since_ms: self.clock.monotonic_ms(),
+        });
+        claims.push(Arc::downgrade(&claim));
+        Some(claim)
+    }
+
+    fn refusal(&self, bytes: u64) -> Error {
+        self.metrics.refusals_total.inc();
+        let message = format!(
+            "the server is near its memory limit of {} bytes, and has no room for {bytes} more: try again, or raise `memory.limit`",
+            self.limit_bytes
+        );
+        Error::unavailable(message).with_retry_after_ms(1_000)
+    }
+
+    fn measure(&self, cache: &dyn ShrinkableCache) -> Usage {
+        self.cache_bytes
+            .store(cache.shrinkable_bytes(), Ordering::Relaxed);
+        self.usage(&mut self.claims.lock())
+    }
+
+    fn watch(&self, cache: &Weak<dyn ShrinkableCache>) {
+        let mut ceiling_bytes = u64::MAX;
+        let mut changed_ms = 0;
+        while let Some(cache) = cache.upgrade() {
+            let mut usage = self.measure(&*cache);
+            if usage.excess_bytes() > 0 {
+                // Freed memory is cheaper to give up than the cache.
+                allocator::purge();
+                usage = self.measure(&*cache);
+            }
+            let now_ms = self.clock.monotonic_ms();
+            let new_ceiling_bytes =
+                usage.cache_ceiling(ceiling_bytes, now_ms >= changed_ms + GROWTH_PAUSE_MS);
+            if new_ceiling_bytes != ceiling_bytes {
+                cache.set_ceiling(new_ceiling_bytes);
+                ceiling_bytes = new_ceiling_bytes;
+                changed_ms = now_ms;
+                allocator::purge();
+                let earlier_cache_bytes = usage.cache_bytes;
+                usage = self.measure(&*cache);
+                let evicted_bytes = earlier_cache_bytes.saturating_sub(usage.cache_bytes);
+                self.metrics.evicted_bytes_total.inc_by(evicted_bytes);
+            }
+            allowance::set_shortage(usage.is_short());
+            drop(cache);
+            thread::park_timeout(Duration::from_millis(usage.pause_ms()));
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! The response of a server to each level of its memory use. Pure.
+
+/// Sixteenths of the limit above which the cache shrinks, reservations wait, and computations are ended. The gaps hold what threads
+/// allocate between two looks.
+const SHRINK_SIXTEENTHS: u64 = 12;
+const WAIT_SIXTEENTHS: u64 = 13;
+const SHORTAGE_SIXTEENTHS: u64 = 15;
+/// The cache keeps this fraction of the limit, and changes by no less than half of that. Each change visits all its blocks.
+const CACHE_MIN_DIVISOR: u64 = 32;
+/// A reservation counts as no more than this fraction of the limit, since many are generous estimates.
+const CLAIM_MAX_DIVISOR: u64 = 4;
+/// The growth of a process that the pauses between two looks allow for.
+const GROWTH_BYTES_PER_MS: u64 = 4 << 20;
+const PAUSE_MS_MIN: u64 = 5;
+const PAUSE_MS_MAX: u64 = 500;
+/// The least allowance of a computation, however small the budget for bodies is set.
+pub(super) const ALLOWANCE_BYTES_MIN: u64 = 64 << 20;
+
+/// A measurement of the memory of the process.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Usage {
+    pub(super) limit_bytes: u64,
+    pub(super) resident_bytes: u64,
+    /// Recent reservations, which may not be resident yet.
+    pub(super) claimed_bytes: u64,
+    /// The part of the resident memory that the cache could give up.
+    pub(super) cache_bytes: u64,
+}
+
+impl Usage {
+    fn sixteenths(self, count: u64) -> u64 {
+        self.limit_bytes / 16 * count
+    }
+
+    fn expected_bytes(self) -> u64 {
+        self.resident_bytes + self.claimed_bytes
+    }
+
+    fn cache_min_bytes(self) -> u64 {
+        self.limit_bytes / CACHE_MIN_DIVISOR
+    }
+
+    fn spare_bytes(self) -> u64 {
+        self.sixteenths(SHRINK_SIXTEENTHS)
+            .saturating_sub(self.expected_bytes())
+    }
+
+    /// The size with which a reservation counts.
+    pub(super) fn counted_bytes(self, reserved_bytes: u64) -> u64 {
+        reserved_bytes.min(self.limit_bytes / CLAIM_MAX_DIVISOR)
+    }
+
+    /// The memory that the cache should give up.
+    pub(super) fn excess_bytes(self) -> u64 {
+        self.expected_bytes()
+            .saturating_sub(self.sixteenths(SHRINK_SIXTEENTHS))
+    }
+
+    /// Whether the claims fit once the cache has given way.
+    pub(super) fn has_room(self) -> bool {
+        let evictable_bytes = self.cache_bytes.saturating_sub(self.cache_min_bytes());
+        self.expected_bytes() <= self.sixteenths(WAIT_SIXTEENTHS) + evictable_bytes
+    }
+
+    /// Whether large computations must end.
+    pub(super) fn is_short(self) -> bool {
+        self.resident_bytes > self.sixteenths(SHORTAGE_SIXTEENTHS)
+    }
+
+    /// The next ceiling of the cache; `u64::MAX` for none.
+    pub(super) fn cache_ceiling(self, ceiling_bytes: u64, may_grow: bool) -> u64 {
+        let step_bytes = self.cache_min_bytes() / 2;
+        if self.excess_bytes() > 0 {
+            let kept_bytes = self
+                .cache_bytes
+                .saturating_sub(self.excess_bytes().max(step_bytes));
+            return kept_bytes.max(self.cache_min_bytes()).min(ceiling_bytes);
+        }
+        let allowed_bytes = self.cache_bytes + self.spare_bytes() / 2;
+        if !may_grow {
+            ceiling_bytes
+        } else if self.expected_bytes() < self.cache_bytes + self.limit_bytes / 8 {
+            // The work that needed the memory has ended.
+            u64::MAX
+        } else if allowed_bytes.saturating_sub(step_bytes) >= ceiling_bytes {
+            allowed_bytes
+        } else {
+            ceiling_bytes
+        }
+    }
+
+    /// The time until the next look, milliseconds.
+    pub(super) fn pause_ms(self) -> u64 {
+        (self.spare_bytes() / GROWTH_BYTES_PER_MS).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn usage(work_mib: u64, cache_mib: u64, claimed_mib: u64) -> Usage {
+        Usage {
+            limit_bytes: 1_024 * MIB,
+            resident_bytes: (work_mib + cache_mib) * MIB,
+            claimed_bytes: claimed_mib * MIB,
+            cache_bytes: cache_mib * MIB,
+        }
+    }
+
+    #[test]
+    fn cache_gives_way_before_work_waits_and_work_waits_before_any_is_ended() {
+        assert_eq!(usage(200, 500, 0).cache_ceiling(u64::MAX, true), u64::MAX);
+        let crowded = usage(200, 500, 256);
+        assert_eq!(crowded.cache_ceiling(u64::MAX, true), 312 * MIB);
+        assert!(crowded.has_room());
+        let full = usage(790, 32, 20);
+        assert_eq!(full.cache_ceiling(100 * MIB, true), 32 * MIB);
+        assert!(!full.has_room() && !full.is_short());
+        assert!(usage(930, 32, 0).is_short());
+    }
+
+    #[test]
+    fn cache_settles_beside_any_steady_work_and_uses_most_of_the_rest() {
+        for work_mib in (60..900).step_by(20) {
+            for first_ceiling in [32 * MIB, u64::MAX] {
+                let filled = |ceiling: u64| usage(work_mib, (ceiling / MIB).min(512), 0);
+                let next = |ceiling: u64| filled(ceiling).cache_ceiling(ceiling, true);
+                let settled = (0..20).fold(first_ceiling, |ceiling, _| next(ceiling));
+                assert_eq!(next(settled), settled, "{work_mib} MiB of work");
+                let room_mib = 768_u64.saturating_sub(work_mib).clamp(32, 512);
+                let cache_mib = (settled / MIB).min(512);
+                assert!(
+                    cache_mib <= room_mib && room_mib <= cache_mib + 34,
+                    "{work_mib}: {cache_mib}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn cache_does_not_grow_right_after_a_change() {
+        assert_eq!(usage(60, 32, 0).cache_ceiling(32 * MIB, false), 32 * MIB);
+    }
+}

@@ -1,0 +1,42 @@
+//! Metrics of the memory limit.
+
+use prometheus::{IntCounter, IntGauge};
+
+use super::Registrar;
+use crate::error::Result;
+
+/// The memory limit of a server, and what holds it.
+#[derive(Debug, Clone)]
+pub struct MemoryMetrics {
+    /// The limit.
+    pub limit_bytes: IntGauge,
+    /// Bytes that the cache has given up for work.
+    pub evicted_bytes_total: IntCounter,
+    /// Reservations that have waited for room.
+    pub waits_total: IntCounter,
+    /// Reservations that have found no room.
+    pub refusals_total: IntCounter,
+}
+
+impl MemoryMetrics {
+    pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
+        Ok(Self {
+            limit_bytes: registrar.gauge(
+                "elacsym_memory_limit_bytes",
+                "The limit of the resident memory.",
+            )?,
+            evicted_bytes_total: registrar.counter(
+                "elacsym_memory_evicted_bytes_total",
+                "Bytes that the cache has given up to stay under the memory limit.",
+            )?,
+            waits_total: registrar.counter(
+                "elacsym_memory_waits_total",
+                "Large reservations that have waited for room under the memory limit.",
+            )?,
+            refusals_total: registrar.counter(
+                "elacsym_memory_refusals_total",
+                "Large reservations that have found no room under the memory limit.",
+            )?,
+        })
+    }
+}
