@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use super::field::Field;
 use super::filter;
+use super::memory::{ReplyMemory, SharedMemory};
 use super::point::{PointId, has_id};
 use super::selection::find_space;
 use super::vector::Space;
-use crate::error::{Code, Error, ErrorKind, Result};
+use crate::error::{Code, Error, ErrorKind, Result, allowance};
 use crate::query::reply::{Row, SubqueryResult};
 use crate::query::request::{
     Aggregate, Consistency, Include, Query, QueryRequest, RankBy, Subquery,
 };
-use crate::runtime::Meter;
 use crate::service::{Action, Tenant};
 use crate::tenancy::check_result_count;
 use crate::types::filter::{CompareOp, Filter};
@@ -28,10 +28,6 @@ pub(super) const SETTINGS: &str = "qdrant.settings";
 
 /// Rows of one query of a scan.
 const PAGE_ROWS: usize = 2_000;
-/// The memory of a reply as JSON values and text, for each byte of its rows.
-const REPLY_FACTOR: u64 = 10;
-/// Memory for the rows and the reply of one request.
-const REQUEST_BYTES_MAX: u64 = 2 << 30;
 
 /// A collection, as one request has found it.
 pub(super) struct Collection {
@@ -41,7 +37,7 @@ pub(super) struct Collection {
     pub(super) n_points: u64,
     /// Reading the schema has proved this position current, so the queries need not do so again.
     pub(super) seq: WalSeq,
-    meter: Mutex<Meter>,
+    pub(super) memory: SharedMemory,
     calls: Mutex<CallCount>,
 }
 
@@ -83,7 +79,7 @@ impl Collection {
             schema,
             n_points: description.rows,
             seq: description.seq,
-            meter: Mutex::new(tenant.caller().meter(REQUEST_BYTES_MAX)),
+            memory: Arc::new(Mutex::new(ReplyMemory::new(tenant.caller()))),
             calls: Mutex::new(CallCount {
                 n_requests: 1,
                 n_stages: 0,
@@ -190,10 +186,7 @@ impl Collection {
     /// Runs a query, whose rows count against the memory until the request ends.
     pub(super) async fn rows(&self, query: Query, attributes: &[String]) -> Result<Vec<Row>> {
         let result = self.run(self.query(query, attributes)).await?;
-        self.meter.lock().charge(REPLY_FACTOR * result.memory_bytes() as u64).map_err(|error| match error.kind() {
-            ErrorKind::TooLarge => Error::new(error.kind(), error.code(), "the result is too large for the memory of a request: ask for fewer points, and page with `offset`"),
-            _ => error,
-        })?;
+        self.memory.lock().add(result.memory_bytes() as u64, 0)?;
         Ok(result.into_rows())
     }
 
@@ -229,22 +222,31 @@ impl Collection {
         Ok(rows)
     }
 
-    /// Shows `visit` all matching rows, a page at a time.
-    pub(super) async fn scan(
+    /// Folds all matching rows into a state, a page at a time, and on the compute pool if the page is large.
+    pub(super) async fn scan<S: Send + 'static>(
         &self,
         filter: Option<Filter>,
         attributes: &[String],
-        mut visit: impl FnMut(&Row) -> Result<()> + Send,
-    ) -> Result<()> {
-        let (n_wanted, mut last) = (self.rows_max().min(PAGE_ROWS), None);
+        mut state: S,
+        visit: fn(&mut S, &Row) -> Result<()>,
+    ) -> Result<S> {
+        let n_wanted = self.rows_max().min(PAGE_ROWS);
+        let mut last = None;
         loop {
             let query = page_after(last.as_ref(), filter.clone(), n_wanted);
-            let mut page = self.run(self.query(query, attributes)).await?.into_rows();
-            page.iter().try_for_each(&mut visit)?;
-            if page.len() < n_wanted {
-                return Ok(());
+            let result = self.run(self.query(query, attributes)).await?;
+            let n_bytes = result.memory_bytes() as u64;
+            let page = result.into_rows();
+            let is_last = page.len() < n_wanted;
+            last = page.last().cloned();
+            let fold = move || {
+                page.iter().try_for_each(|row| visit(&mut state, row))?;
+                Ok(state)
+            };
+            state = self.tenant.compute(n_bytes, fold).await?;
+            if is_last {
+                return Ok(state);
             }
-            last = page.pop();
         }
     }
 
@@ -274,13 +276,20 @@ impl Collection {
         Ok(())
     }
 
-    /// Runs work on the rows that were read: on the compute pool, unless they are few.
+    /// Runs work on the rows that were read: on the compute pool, unless they are few. Its result counts against the memory.
     pub(super) async fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let n_bytes = self.meter.lock().charged() / REPLY_FACTOR;
-        self.tenant.compute(n_bytes, work).await
+        let n_bytes = self.memory.lock().held_bytes();
+        let measured_work = move || {
+            let earlier_bytes = allowance::allocated_bytes();
+            let output = work()?;
+            Ok((output, allowance::allocated_bytes() - earlier_bytes))
+        };
+        let (output, built_bytes) = self.tenant.compute(n_bytes, measured_work).await?;
+        self.memory.lock().add(0, built_bytes.max(0) as u64)?;
+        Ok(output)
     }
 }
 

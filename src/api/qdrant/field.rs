@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use serde_json::{Map, Value};
 
+use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Fact, Result};
 use crate::types::json::JsonPath;
 
@@ -128,9 +129,13 @@ impl<'a> Field<'a> {
             .value
             .as_array()
             .ok_or_else(|| self.expected("a list"))?;
-        Ok(items.iter().enumerate().map(|(position, value)| Self {
-            path: format!("{}[{position}]", self.path),
-            value,
+        Ok(items.iter().enumerate().map(|(position, value)| {
+            // The translation of an element may be far larger than the element.
+            checkpoint();
+            Self {
+                path: format!("{}[{position}]", self.path),
+                value,
+            }
         }))
     }
 

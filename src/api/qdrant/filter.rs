@@ -10,6 +10,7 @@ use super::field::{Field, unsupported};
 use super::point::{PointId, has_id};
 use super::text::TextIndex;
 use super::vector::Space;
+use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::rows::json::{microseconds, to_raw};
 use crate::types::document::RawValue;
@@ -115,6 +116,7 @@ impl<'a> Parser<'a> {
     }
 
     fn count(&mut self, n_nodes: usize) -> Result<()> {
+        checkpoint();
         self.n_nodes = self.n_nodes.saturating_add(n_nodes);
         if self.n_nodes > limits::FILTER_NODES_MAX {
             return Err(Error::invalid(format!(

@@ -7,6 +7,7 @@ mod aliases;
 mod collection;
 mod field;
 mod filter;
+mod memory;
 mod operation;
 mod point;
 mod query;

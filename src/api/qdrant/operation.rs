@@ -1,15 +1,20 @@
 //! The calls of the API, whichever transport brings them.
 
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value, json};
 
 use super::collection::Collection;
 use super::field::Field;
+use super::memory::{SharedMemory, translation_bytes_max};
 use super::query::{self, Form, Matrix, Reply};
 use super::updates::{self, UpdateKind};
 use super::{aliases, settings};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, allowance};
 use crate::runtime::meter::Meter;
 use crate::service::{Action, Caller, Tenant};
 use crate::wire::json::reader::{parse_object, parse_object_of_records};
@@ -144,36 +149,72 @@ impl Operation {
             })
     }
 
-    /// Makes the call, and returns the `result` of its reply. Errors and cancel safety: those of the service.
-    pub fn run(self, request: Request) -> BoxFuture<'static, Result<Value>> {
+    /// Makes the call, and returns what `encode` makes of the `result` of its reply. A large result is encoded on the compute pool.
+    ///
+    /// Errors and cancel safety: those of the service; `TooLarge` if the translation of the request needs too much memory.
+    pub fn run<T: Send + 'static>(
+        self,
+        request: Request,
+        encode: impl FnOnce(Value) -> Result<T> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T>> {
+        let max_bytes = translation_bytes_max(request.n_bytes);
+        let tenant = request.tenant.clone();
+        let mut call = self.call(request);
         async move {
-            let (caller, body) = (&request.caller, Field::root(&request.body));
-            match (self, &request.tenant) {
-                (Self::ListCollections, _) => aliases::list_collections(caller).await,
-                (Self::ListAliases, _) => aliases::list(caller, None).await,
-                (Self::ChangeAliases, _) => aliases::change(caller, &body).await,
-                (_, None) => Err(Error::internal(
-                    "the call was not admitted to its collection",
-                )),
-                (Self::Exists, Some(tenant)) => {
-                    Ok(json!({"exists": Collection::find(tenant).await?.is_some()}))
+            // A request is translated piece by piece between its reads, on the event loop.
+            let poll = |context: &mut Context<'_>| {
+                allowance::within(max_bytes, || call.poll_unpin(context))
+                    .unwrap_or_else(|error| Poll::Ready(Err(error)))
+            };
+            let (result, memory) = poll_fn(poll).await?;
+            let Some((tenant, memory)) = tenant.zip(memory) else {
+                return encode(result);
+            };
+            let n_bytes = memory.lock().held_bytes();
+            let encode = move || {
+                let _memory = memory;
+                encode(result)
+            };
+            tenant.compute(n_bytes, encode).await
+        }
+        .boxed()
+    }
+
+    /// Returns the result, and its memory if the call has opened a collection.
+    fn call(self, request: Request) -> BoxFuture<'static, Result<(Value, Option<SharedMemory>)>> {
+        async move {
+            let caller = &request.caller;
+            let body = Field::root(&request.body);
+            let result = match (self, &request.tenant) {
+                (Self::ListCollections, _) => aliases::list_collections(caller).await?,
+                (Self::ListAliases, _) => aliases::list(caller, None).await?,
+                (Self::ChangeAliases, _) => aliases::change(caller, &body).await?,
+                (_, None) => {
+                    return Err(Error::internal(
+                        "the call was not admitted to its collection",
+                    ));
                 }
-                (Self::Create, Some(tenant)) => settings::create(tenant, &body).await,
+                (Self::Exists, Some(tenant)) => {
+                    json!({"exists": Collection::find(tenant).await?.is_some()})
+                }
+                (Self::Create, Some(tenant)) => settings::create(tenant, &body).await?,
                 // Refuses the namespace of another API, which an application may take for its own old collection.
                 (Self::Delete, Some(tenant)) => match Collection::find(tenant).await? {
-                    Some(_) => aliases::delete_collection(tenant).await,
-                    None => Ok(false.into()),
+                    Some(_) => aliases::delete_collection(tenant).await?,
+                    None => false.into(),
                 },
                 (_, Some(tenant)) => {
                     let collection = Collection::open(tenant).await?;
+                    let memory = Arc::clone(&collection.memory);
                     let waits = request.waits;
                     let mut result = self.run_in(collection, request).boxed().await?;
                     if !waits && self.action() == Some(Action::Write) {
                         updates::acknowledge(&mut result);
                     }
-                    Ok(result)
+                    return Ok((result, Some(memory)));
                 }
-            }
+            };
+            Ok((result, None))
         }
         .boxed()
     }

@@ -10,7 +10,9 @@ use super::point::PointId;
 use super::query::OrderBy;
 use super::selection::{Selection, payload_of};
 use crate::error::{Error, Result};
+use crate::query::reply::Row;
 use crate::types::filter::{CompareOp, Filter};
+use crate::types::json::JsonPath;
 use crate::types::limits;
 
 /// Points or values of a reply, unless the request says otherwise.
@@ -40,6 +42,58 @@ impl Key {
             Self::Integer(integer) => serde_json::Number::from_i128(*integer).into(),
             Self::Text(text) => text.as_str().into(),
         }
+    }
+}
+
+/// The number of points with each value at a path.
+struct Facet {
+    path: JsonPath,
+    /// Only values of the index's type count.
+    index_type: Option<String>,
+    counts: BTreeMap<Key, u64>,
+    n_bytes: usize,
+}
+
+impl Facet {
+    fn key_of(&self, value: &Value) -> Option<Key> {
+        match (self.index_type.as_deref(), Key::of(value)?) {
+            (Some("uuid"), Key::Text(text)) => uuid::Uuid::parse_str(&text)
+                .ok()
+                .map(|id| Key::Text(id.to_string())),
+            (None, key)
+            | (Some("keyword"), key @ Key::Text(_))
+            | (Some("integer"), key @ Key::Integer(_))
+            | (Some("bool"), key @ Key::Bool(_)) => Some(key),
+            _ => None,
+        }
+    }
+
+    fn count(&mut self, row: &Row) -> Result<()> {
+        let payload = payload_of(row);
+        let keys = BTreeSet::from_iter(
+            self.path
+                .elements(&payload)
+                .filter_map(|value| self.key_of(value)),
+        );
+        for key in keys {
+            let text_bytes = if let Key::Text(text) = &key {
+                text.len()
+            } else {
+                0
+            };
+            let count = self.counts.entry(key).or_default();
+            if *count == 0 {
+                self.n_bytes += size_of::<(Key, u64)>() + text_bytes;
+            }
+            *count += 1;
+        }
+        if self.n_bytes > limits::GROUPED_KEY_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "the distinct values of a facet have at most {} bytes, found more: add a filter",
+                limits::GROUPED_KEY_BYTES_MAX
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -131,31 +185,17 @@ impl Collection {
             .optional("limit", Field::positive_count)?
             .unwrap_or(DEFAULT_LIMIT);
         self.check_length(limit)?;
-        let key_of = |value: &Value| match (index_type.as_deref(), Key::of(value)?) {
-            (Some("uuid"), Key::Text(text)) => uuid::Uuid::parse_str(&text)
-                .ok()
-                .map(|id| Key::Text(id.to_string())),
-            (None, key)
-            | (Some("keyword"), key @ Key::Text(_))
-            | (Some("integer"), key @ Key::Integer(_))
-            | (Some("bool"), key @ Key::Bool(_)) => Some(key),
-            _ => None,
+        let facet = Facet {
+            path,
+            index_type,
+            counts: BTreeMap::new(),
+            n_bytes: 0,
         };
-        let (mut counts, mut n_bytes) = (BTreeMap::<Key, u64>::new(), 0);
-        self.scan(self.filter(request, "filter")?, &[PAYLOAD.to_owned()], |row| {
-            for key in BTreeSet::from_iter(path.elements(&payload_of(row)).filter_map(key_of)) {
-                let key_bytes = size_of::<(Key, u64)>() + if let Key::Text(text) = &key { text.len() } else { 0 };
-                let count = counts.entry(key).or_default();
-                n_bytes += if *count == 0 { key_bytes } else { 0 };
-                *count += 1;
-            }
-            if n_bytes > limits::GROUPED_KEY_BYTES_MAX {
-                return Err(Error::invalid(format!("the distinct values of a facet have at most {} bytes, found more: add a filter", limits::GROUPED_KEY_BYTES_MAX)));
-            }
-            Ok(())
-        })
-        .await?;
-        let mut counts = Vec::from_iter(counts);
+        let filter = self.filter(request, "filter")?;
+        let facet = self
+            .scan(filter, &[PAYLOAD.to_owned()], facet, Facet::count)
+            .await?;
+        let mut counts = Vec::from_iter(facet.counts);
         counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         let hits = counts
             .iter()

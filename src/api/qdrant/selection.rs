@@ -8,15 +8,16 @@ use super::point::PointId;
 use super::vector::{Space, Vector};
 use crate::error::{Error, Result};
 use crate::query::reply::Row;
-use crate::rows::json::remove;
+use crate::rows::json;
+use crate::rows::path_tree::PathTree;
 use crate::types::Value as Stored;
-use crate::types::json::{JsonPath, Step};
+use crate::types::json::Step;
 
 #[derive(Debug, Clone)]
 enum Keys {
     None,
-    Only(Vec<JsonPath>),
-    Except(Vec<JsonPath>),
+    Only(PathTree),
+    Except(PathTree),
 }
 
 /// `with_payload` and `with_vector`.
@@ -36,10 +37,22 @@ pub(super) fn find_space<'a>(spaces: &'a [Space], name: &str) -> Result<&'a Spac
 /// The payload of a row, which is empty if it has none.
 pub(super) fn payload_of(row: &Row) -> Value {
     match row.attribute(PAYLOAD) {
-        Some(Stored::String(text)) => serde_json::from_str(text).ok().filter(Value::is_object),
+        Some(Stored::String(text)) => json::parse(text).filter(Value::is_object),
         _ => None,
     }
     .unwrap_or_else(|| Map::new().into())
+}
+
+/// Reads a list of paths. In Qdrant, the position of an element excludes nothing, and includes only what lies before it.
+fn path_tree(list: &Field<'_>, is_included: bool) -> Result<PathTree> {
+    let mut tree = PathTree::default();
+    for item in list.items()? {
+        let path = item.json_path()?;
+        if is_included || !path.0.iter().any(|step| matches!(step, Step::Element(_))) {
+            tree.insert(&path);
+        }
+    }
+    Ok(tree)
 }
 
 impl Selection {
@@ -48,10 +61,9 @@ impl Selection {
         spaces: &[Space],
         has_payload_by_default: bool,
     ) -> Result<Self> {
-        let paths = |field: &Field<'_>| field.list(Field::json_path);
         let all_or_none = |is_wanted| {
             if is_wanted {
-                Keys::Except(Vec::new())
+                Keys::Except(PathTree::default())
             } else {
                 Keys::None
             }
@@ -60,10 +72,10 @@ impl Selection {
             None => all_or_none(has_payload_by_default),
             Some(field) => match field.value {
                 Value::Bool(is_wanted) => all_or_none(*is_wanted),
-                Value::Array(_) => Keys::Only(paths(&field)?),
+                Value::Array(_) => Keys::Only(path_tree(&field, true)?),
                 _ => match field.one_of(&["include", "exclude"])? {
-                    ("include", list) => Keys::Only(paths(&list)?),
-                    (_, list) => Keys::Except(paths(&list)?),
+                    ("include", list) => Keys::Only(path_tree(&list, true)?),
+                    (_, list) => Keys::Except(path_tree(&list, false)?),
                 },
             },
         };
@@ -105,19 +117,12 @@ impl Selection {
             Keys::None => {}
             Keys::Only(paths) => {
                 let mut payload = payload_of(row);
-                keep(
-                    &mut payload,
-                    &Vec::from_iter(paths.iter().map(|path| &path.0[..])),
-                );
+                paths.keep_in(&mut payload);
                 record.insert(PAYLOAD.to_owned(), payload);
             }
             Keys::Except(paths) => {
                 let mut payload = payload_of(row);
-                // In Qdrant, the position of an element selects nothing.
-                let paths = paths
-                    .iter()
-                    .filter(|path| !path.0.iter().any(|step| matches!(step, Step::Element(_))));
-                paths.for_each(|path| remove(&mut payload, &path.0));
+                paths.remove_from(&mut payload);
                 record.insert(PAYLOAD.to_owned(), payload);
             }
         }
@@ -133,37 +138,5 @@ impl Selection {
             record.insert("vector".to_owned(), unnamed.unwrap_or(vectors.into()));
         }
         record.into()
-    }
-}
-
-/// Keeps what the paths lead to, and what lies on their way.
-fn keep(value: &mut Value, paths: &[&[Step]]) {
-    if paths.iter().any(|path| path.is_empty()) {
-        return;
-    }
-    let follow = |is_step: &dyn Fn(&Step) -> bool| {
-        Vec::from_iter(
-            paths
-                .iter()
-                .filter(|path| is_step(&path[0]))
-                .map(|path| &path[1..]),
-        )
-    };
-    let keep_inner = |inner: &mut Value, rests: &[&[Step]]| {
-        keep(inner, rests);
-        !rests.is_empty()
-    };
-    match value {
-        Value::Object(entries) => entries.retain(|key, inner| {
-            keep_inner(
-                inner,
-                &follow(&|step| matches!(step, Step::Key(own) if own == key)),
-            )
-        }),
-        Value::Array(items) => {
-            let rests = follow(&|step| *step == Step::Each);
-            items.retain_mut(|item| keep_inner(item, &rests));
-        }
-        _ => {}
     }
 }

@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 use super::collection::{Collection, PAYLOAD};
 use super::field::Field;
 use super::filter::Context;
+use super::memory::translation_bytes_max;
 use super::point::{PointId, has_id};
 use super::selection::find_space;
 use super::vector::{Space, Vector};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, allowance};
 use crate::rows::json::to_raw;
 use crate::types::WalSeq;
 use crate::types::document::{Document, RawAttributes, RawValue};
@@ -121,6 +122,7 @@ pub(super) async fn apply(
             }),
         }
     };
+    let parse = move || allowance::within(translation_bytes_max(n_bytes), parse)?;
     let updates = collection.tenant.compute(n_bytes, parse).await?;
     let n_points = updates.iter().map(Update::n_points).sum();
     collection.tenant.check_batch_size(n_points)?;

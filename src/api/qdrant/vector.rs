@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::field::{Field, unsupported};
+use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::document::RawValue;
@@ -129,6 +130,7 @@ impl Vector {
 
     /// Converts an attribute of a row; `None` if it is no vector.
     pub(super) fn stored(value: &Stored) -> Option<Self> {
+        checkpoint();
         let numbers = |value: &Stored| match value {
             Stored::Vector(numbers) => Some(numbers.to_vec()),
             _ => None,
@@ -297,6 +299,7 @@ impl Space {
     /// The nearness of two normalized vectors, which is the negative of a distance.
     pub(super) fn similarity(&self, query: &Vector, other: &Vector) -> f64 {
         if let (Vector::Sparse(first), Vector::Sparse(second)) = (query, other) {
+            checkpoint();
             let product = |(index, weight): &(u32, f32)| {
                 let position = second
                     .binary_search_by_key(index, |(index, _)| *index)
@@ -322,6 +325,7 @@ impl Space {
             }
         };
         let nearest = |first: &Vec<f32>| {
+            checkpoint();
             other
                 .parts()
                 .iter()

@@ -1,26 +1,28 @@
 //! The stored form of a JSON value: its text and its terms. Format: `docs/format/json.md`.
 
 use std::fmt::Write;
+use std::io::{self, BufReader, Read};
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, RecordBatch};
 use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime};
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
-use super::build::ColumnBuilder;
 use super::layout;
 use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::types::document::RawValue;
 use crate::types::geo::GeoPoint;
-use crate::types::json::{DEPTH_MAX, JsonEdit, JsonPath, Step, terms_name, write_key};
-use crate::types::{AttrId, NamespaceSchema, Value, limits, order_bits};
+use crate::types::json::{DEPTH_MAX, JsonPath, Step, write_key};
+use crate::types::{AttrId, limits, order_bits};
 
 /// Bytes from which a text is cut in its term.
 pub const TEXT_BYTES_MAX: usize = 128;
 /// Bytes of the longest path that has terms.
 const PATH_BYTES_MAX: usize = 256;
+/// Bytes of the longest text that is parsed in one go. Small objects take ninety times their text.
+const UNCHECKED_TEXT_BYTES_MAX: usize = 256 << 10;
 /// Bits of each coordinate in the term of a point.
 pub const CELL_BITS: u32 = 24;
 
@@ -270,122 +272,27 @@ pub fn to_raw(value: &Json) -> RawValue {
     }
 }
 
+/// A text that passes a checkpoint for each piece that is read.
+struct CheckedText<'a>(&'a [u8]);
+
+impl Read for CheckedText<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        checkpoint();
+        self.0.read(buffer)
+    }
+}
+
+/// Parses a stored text; `None` if it is no JSON.
+pub fn parse(text: &str) -> Option<Json> {
+    checkpoint();
+    if text.len() <= UNCHECKED_TEXT_BYTES_MAX {
+        return serde_json::from_str(text).ok();
+    }
+    serde_json::from_reader(BufReader::new(CheckedText(text.as_bytes()))).ok()
+}
+
 /// Parses the value of a row; `None` if it has none.
 pub fn value_at(batch: &RecordBatch, attr: AttrId, row: usize) -> Option<Json> {
-    checkpoint();
     let texts = layout::column(batch, attr)?.as_string_opt::<i32>()?;
-    serde_json::from_str(texts.is_valid(row).then(|| texts.value(row))?).ok()
-}
-
-/// Applies edits to one attribute of all rows, which have the layout of `schema`.
-///
-/// Errors: `InvalidRequest` if the attribute is not of type `json`, or a result is over a limit.
-pub fn edit_rows(
-    batch: &RecordBatch,
-    schema: &NamespaceSchema,
-    name: &str,
-    edits: &[JsonEdit],
-) -> Result<RecordBatch> {
-    let attribute = schema.get(name).filter(|_| schema.nesting.is_json(name));
-    let attribute = attribute.ok_or_else(|| {
-        Error::invalid(format!(
-            "attribute `{name:.200}`: expected type json for an edit"
-        ))
-    })?;
-    let mut texts = ColumnBuilder::new(attribute.kind, batch.num_rows());
-    let derived = schema.get(&terms_name(name));
-    let mut all_terms = derived.map(|derived| {
-        (
-            derived.id,
-            ColumnBuilder::new(derived.kind, batch.num_rows()),
-        )
-    });
-    let mut n_bytes = 0;
-    for row in 0..batch.num_rows() {
-        let mut value = value_at(batch, attribute.id, row).unwrap_or_else(|| Map::new().into());
-        for edit in edits {
-            match edit {
-                JsonEdit::Merge(path, fields) => merge(&mut value, &path.0, &of_raw(fields)?),
-                JsonEdit::Remove(path) => remove(&mut value, &path.0),
-            }
-        }
-        let new_text = text(&value)?;
-        n_bytes += new_text.len() as u64;
-        texts.push(&Value::String(new_text))?;
-        if let Some((_, column)) = &mut all_terms {
-            let new_terms = terms(&value)?;
-            n_bytes += new_terms.iter().map(|term| term.len() as u64).sum::<u64>();
-            column.push(&Value::Array(
-                new_terms.into_iter().map(Value::String).collect(),
-            ))?;
-        }
-        if n_bytes > limits::STORED_DOCUMENTS_BYTES_MAX {
-            return Err(Error::invalid(format!(
-                "the edited values of one write have at most {} bytes, found more: edit fewer documents at once",
-                limits::STORED_DOCUMENTS_BYTES_MAX
-            )));
-        }
-    }
-    let arrow_error = |error| Error::internal("cannot edit a batch of rows").with_source(error);
-    let mut columns = batch.columns().to_vec();
-    for (attr, column) in [(attribute.id, texts)].into_iter().chain(all_terms) {
-        columns[batch
-            .schema_ref()
-            .index_of(&layout::column_name(attr))
-            .map_err(arrow_error)?] = column.finish()?;
-    }
-    RecordBatch::try_new(batch.schema(), columns).map_err(arrow_error)
-}
-
-fn merge(value: &mut Json, steps: &[Step], fields: &Json) {
-    let wants_list = matches!(steps.first(), Some(Step::Each | Step::Element(_)));
-    match (steps.split_first(), &mut *value) {
-        (None, Json::Object(entries)) => {
-            for (key, field) in fields.as_object().into_iter().flatten() {
-                match field {
-                    Json::Null => entries.remove(key),
-                    _ => entries.insert(key.clone(), field.clone()),
-                };
-            }
-        }
-        (Some((Step::Key(key), rest)), Json::Object(entries)) => {
-            merge(entries.entry(key).or_insert(Json::Null), rest, fields)
-        }
-        (Some((Step::Each, rest)), Json::Array(items)) => {
-            items.iter_mut().for_each(|item| merge(item, rest, fields))
-        }
-        (Some((Step::Element(position), rest)), Json::Array(items)) => {
-            items
-                .get_mut(*position)
-                .into_iter()
-                .for_each(|item| merge(item, rest, fields));
-        }
-        _ if wants_list => *value = Json::Array(Vec::new()),
-        _ => {
-            *value = Map::new().into();
-            merge(value, steps, fields);
-        }
-    }
-}
-
-/// Applies [`JsonEdit::Remove`].
-pub fn remove(value: &mut Json, steps: &[Step]) {
-    match (steps, value) {
-        ([Step::Key(key)], Json::Object(entries)) => drop(entries.remove(key)),
-        ([Step::Each], Json::Array(items)) => items.clear(),
-        ([Step::Key(key), rest @ ..], Json::Object(entries)) => entries
-            .get_mut(key)
-            .into_iter()
-            .for_each(|inner| remove(inner, rest)),
-        ([Step::Each, rest @ ..], Json::Array(items)) => {
-            items.iter_mut().for_each(|item| remove(item, rest))
-        }
-        ([Step::Element(position), rest @ ..], Json::Array(items)) => {
-            items
-                .get_mut(*position)
-                .into_iter()
-                .for_each(|item| remove(item, rest));
-        }
-        _ => {}
-    }
+    parse(texts.is_valid(row).then(|| texts.value(row))?)
 }

@@ -61,8 +61,14 @@ pub(super) async fn commit_group(
             .filter_matches
             .as_ref()
             .map_or(0, |filter_matches| size_of_val(&filter_matches.deletes[..]));
-        let is_small =
-            request_bytes.saturating_add(inputs.bytes + matched_bytes) < COMPUTE_POOL_BYTES_MIN;
+        // An edit may copy its value into every element of a list.
+        let has_edits = |request: &WriteRequest| {
+            let patch = request.batch.documents().patch_by_filter.as_ref();
+            patch.is_some_and(|patch| !patch.edits.is_empty())
+        };
+        let is_small = request_bytes.saturating_add(inputs.bytes + matched_bytes)
+            < COMPUTE_POOL_BYTES_MIN
+            && !requests.iter().any(has_edits);
         let requests = Arc::clone(requests);
         let work =
             move |log: &Log| group::evaluate(&log.state, &log.tail, inputs, &requests, batch);

@@ -6,6 +6,7 @@ use arrow_array::RecordBatch;
 
 use super::bind::{BoundCondition, BoundPatches, BoundWrite};
 use super::gather::{DocumentLookup, FilterMatches, GroupInputs};
+use crate::error::allowance;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::{Tail, TailLookup};
 use crate::rows;
@@ -207,7 +208,10 @@ impl<'a> RequestStager<'a> {
             .flat_map(|patch| &patch.edits);
         if let Some((_, rows)) = &mut patched_rows {
             for (name, edits) in edits {
-                *rows = rows::json::edit_rows(rows, &self.bound_write.schema, name, edits)?;
+                // The commit belongs to no request, so the edit needs an allowance of its own.
+                let edit =
+                    || rows::json_edits::edit_rows(rows, &self.bound_write.schema, name, edits);
+                *rows = allowance::within(u64::MAX, edit)??;
             }
         }
         self.record_patched(patched_rows);

@@ -319,23 +319,26 @@ impl Exchange<'_> {
                 Ok((operation.parse_body(bytes, meter)?, bytes.len() as u64))
             })
             .await?;
-        let result = operation
-            .run(qdrant::Request {
-                caller: caller.clone(),
-                tenant,
-                item,
-                body,
-                n_bytes,
-                waits,
-            })
-            .await?;
-        let reply = Value::from_iter([
-            ("result", result),
-            ("status", "ok".into()),
-            ("time", self.seconds().into()),
-        ]);
-        let text = serde_json::to_vec(&reply)
-            .map_err(|error| Error::internal("cannot encode the response").with_source(error))?;
+        let request = qdrant::Request {
+            caller: caller.clone(),
+            tenant,
+            item,
+            body,
+            n_bytes,
+            waits,
+        };
+        let service = self.state.0.clone();
+        let start_us = self.start_us;
+        let encode = move |result| {
+            let reply = Value::from_iter([
+                ("result", result),
+                ("status", "ok".into()),
+                ("time", service.clock().seconds_since(start_us).into()),
+            ]);
+            serde_json::to_vec(&reply)
+                .map_err(|error| Error::internal("cannot encode the response").with_source(error))
+        };
+        let text = operation.run(request, encode).await?;
         Ok(json_bytes(caller.charge_response(text)?))
     }
 }

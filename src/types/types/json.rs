@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 
 use super::NamespaceSchema;
 use super::document::RawValue;
+use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 
 /// The name of the type.
@@ -104,6 +105,7 @@ impl JsonPath {
 
     /// The values that it leads to.
     pub fn values<'a>(&self, root: &'a Json) -> Vec<&'a Json> {
+        checkpoint();
         let mut values = vec![root];
         for step in &self.0 {
             let follow = |value: &'a Json| match step {

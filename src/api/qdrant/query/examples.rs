@@ -96,40 +96,39 @@ fn squash(number: f64) -> f64 {
 
 /// The weighted sum of vectors. Lists of vectors are joined.
 fn combine<'a>(terms: impl Iterator<Item = (f32, &'a Vector)>) -> Option<Vector> {
-    let (mut sum, mut weights) = (None, BTreeMap::<u32, f32>::new());
+    let mut sum = None;
+    let mut weights: Option<BTreeMap<u32, f32>> = None;
     for (factor, vector) in terms {
-        let scaled =
-            |numbers: &Vec<f32>| Vec::from_iter(numbers.iter().map(|number| factor * number));
-        match (vector, &mut sum) {
-            (Vector::Sparse(entries), _) => {
-                entries.iter().for_each(|(index, weight)| {
-                    *weights.entry(*index).or_default() += factor * weight
-                });
-                sum = Some(Vector::Sparse(weights.clone().into_iter().collect()));
+        checkpoint();
+        let scaled = |numbers: &[f32], factor: f32| {
+            Vec::from_iter(numbers.iter().map(|number| factor * number))
+        };
+        match vector {
+            Vector::Sparse(entries) => {
+                let weights = weights.get_or_insert_default();
+                for (index, weight) in entries {
+                    *weights.entry(*index).or_default() += factor * weight;
+                }
             }
-            (Vector::Dense(numbers), Some(Vector::Dense(sums))) => sums
-                .iter_mut()
-                .zip(scaled(numbers))
-                .for_each(|(sum, number)| *sum += number),
-            (Vector::Dense(numbers), _) => sum = Some(Vector::Dense(scaled(numbers))),
-            (Vector::Multi(vectors), _) => {
-                let signed = vectors.iter().map(|numbers| {
-                    numbers
-                        .iter()
-                        .map(|number| factor.signum() * number)
-                        .collect()
-                });
-                sum = Some(Vector::Multi(
-                    sum.iter()
-                        .flat_map(Vector::parts)
-                        .cloned()
-                        .chain(signed)
-                        .collect(),
-                ));
+            Vector::Dense(numbers) => match &mut sum {
+                Some(Vector::Dense(sums)) => sums
+                    .iter_mut()
+                    .zip(numbers)
+                    .for_each(|(sum, number)| *sum += factor * number),
+                _ => sum = Some(Vector::Dense(scaled(numbers, factor))),
+            },
+            Vector::Multi(vectors) => {
+                let signed = vectors
+                    .iter()
+                    .map(|numbers| scaled(numbers, factor.signum()));
+                match &mut sum {
+                    Some(Vector::Multi(joined)) => joined.extend(signed),
+                    _ => sum = Some(Vector::Multi(signed.collect())),
+                }
             }
         }
     }
-    sum
+    sum.or(weights.map(|weights| Vector::Sparse(weights.into_iter().collect())))
 }
 
 impl Examples {

@@ -52,6 +52,25 @@ enum Measure {
     MetresFrom(GeoPoint),
 }
 
+impl Measure {
+    fn of(self, value: &Value) -> Option<f64> {
+        match self {
+            Self::Number => value.as_f64(),
+            Self::Seconds => Some(microseconds(value.as_str()?)? as f64 / MICROSECONDS_PER_SECOND),
+            Self::MetresFrom(origin) => Some(GeoPoint::of(value)?.distance(origin)),
+        }
+    }
+
+    /// The kind of value that it needs, for messages.
+    fn form(self) -> &'static str {
+        match self {
+            Self::Number => "number",
+            Self::Seconds => "time",
+            Self::MetresFrom(_) => "point",
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
 enum Expression {
     Constant(f64),
@@ -61,7 +80,8 @@ enum Expression {
         name: String,
         path: JsonPath,
         measure: Measure,
-        default: Value,
+        /// The measure of the default, if that has the right form.
+        default: Option<f64>,
         /// Qdrant reads an indexed path from its index, which has no nulls.
         skips_null: bool,
     },
@@ -110,7 +130,7 @@ impl Parser<'_> {
                 skips_null: self.context.indexed_paths.contains(&path.to_string()),
                 path,
                 measure,
-                default: self.defaults[name].clone(),
+                default: measure.of(&self.defaults[name]),
             });
         };
         let number = if rest.is_empty() {
@@ -256,29 +276,15 @@ impl Expression {
                 default,
                 skips_null,
             } => {
-                let value = match Vec::from_iter(
-                    path.elements(&inputs.payload)
-                        .filter(|value| !(*skips_null && value.is_null())),
-                )[..]
-                {
-                    [] => default,
-                    [value] => value,
-                    _ => &Value::Null,
+                let mut values = path
+                    .elements(&inputs.payload)
+                    .filter(|value| !(*skips_null && value.is_null()));
+                let number = match (values.next(), values.next()) {
+                    (None, _) => *default,
+                    (Some(value), None) => measure.of(value),
+                    (Some(_), Some(_)) => None,
                 };
-                let (number, form) = match measure {
-                    Measure::Number => (value.as_f64(), "number"),
-                    Measure::Seconds => (
-                        value
-                            .as_str()
-                            .and_then(microseconds)
-                            .map(|time| time as f64 / MICROSECONDS_PER_SECOND),
-                        "time",
-                    ),
-                    Measure::MetresFrom(origin) => (
-                        GeoPoint::of(value).map(|point| point.distance(*origin)),
-                        "point",
-                    ),
-                };
+                let form = measure.form();
                 number.ok_or_else(|| Error::invalid(format!("expected one {form} at `{name:.200}` in the payload and/or in the formula defaults, for point {}", inputs.id.to_json())))
             }
             Self::Function(name, function, operand) => {

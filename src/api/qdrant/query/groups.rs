@@ -24,6 +24,7 @@ const POINTS_PER_PLACE: usize = 2;
 const ROUNDS_MAX: usize = 32;
 
 /// The groups so far, in the order of their best points.
+#[derive(Default)]
 struct Groups {
     path: JsonPath,
     limit: usize,
@@ -34,7 +35,17 @@ struct Groups {
 
 impl Groups {
     /// Adds points that come after all earlier ones.
-    fn add(&mut self, hits: &[Hit]) {
+    async fn add(&mut self, collection: &Collection, hits: Vec<Hit>) -> Result<()> {
+        let mut groups = std::mem::take(self);
+        let distribute = move || {
+            groups.distribute(&hits);
+            Ok(groups)
+        };
+        *self = collection.compute(distribute).await?;
+        Ok(())
+    }
+
+    fn distribute(&mut self, hits: &[Hit]) {
         for hit in hits {
             let payload = payload_of(&hit.row);
             let keys = self
@@ -126,14 +137,13 @@ pub(super) async fn run(collection: &Collection, request: &Field<'_>) -> Result<
         fill(collection, &search, &mut groups, &attributes).await?;
     } else {
         let has_key = not(at(&groups.path, JsonTest::Empty));
-        groups.add(
-            &search
-                .run(collection, Some(has_key), collection.rows_max(), attributes)
-                .await?,
-        );
+        let hits = search
+            .run(collection, Some(has_key), collection.rows_max(), attributes)
+            .await?;
+        groups.add(collection, hits).await?;
     }
     let mut records = BTreeMap::new();
-    if let Some((selection, other)) = &lookup {
+    if let Some((selection, other)) = lookup {
         let ids = Vec::from_iter(
             groups
                 .hits
@@ -141,11 +151,13 @@ pub(super) async fn run(collection: &Collection, request: &Field<'_>) -> Result<
                 .filter_map(|(key, _)| PointId::of(&key.to_json())),
         );
         let points = other.fetch(&ids, &selection.attributes()).await?;
-        records.extend(
-            points
-                .into_iter()
-                .map(|(id, row)| (id, selection.record(&row))),
-        );
+        let record = move |(id, row)| (id, selection.record(&row));
+        records = other
+            .compute(move || Ok(points.into_iter().map(record).collect()))
+            .await?;
+        // The reply has a copy of each record.
+        let n_bytes = other.memory.lock().held_bytes();
+        collection.memory.lock().add(0, n_bytes)?;
     }
     let seq = collection.seq;
     let render = move |(key, hits): (Key, Vec<Hit>)| {
@@ -188,7 +200,7 @@ async fn fill(
             .await?;
         let n_earlier = groups.hits.len();
         let earlier = Vec::from_iter(groups.hits.iter().map(|(_, members)| members.len()));
-        groups.add(&hits);
+        groups.add(collection, hits.clone()).await?;
         // This search has skipped points of the earlier groups.
         groups.hits[..n_earlier]
             .iter_mut()

@@ -16,8 +16,9 @@ use crate::qdrant::point::{PointId, has_id};
 use crate::qdrant::vector::{Space, Vector};
 use crate::query::reply::{Dist, Row};
 use crate::query::request::{Query, RankBy, ScoreExpr};
+use crate::runtime::SeededEntropy;
 use crate::types::filter::Filter;
-use crate::types::limits;
+use crate::types::{Entropy, limits};
 
 /// The points up to which a search by examples scores all, and the candidates that it else takes for its examples together.
 const CANDIDATES: usize = 2_000;
@@ -31,6 +32,24 @@ struct Scope<'a> {
     limit: usize,
     attributes: Vec<String>,
     is_exact: bool,
+}
+
+/// The points with the smallest random numbers so far.
+struct Sample {
+    entropy: SeededEntropy,
+    limit: usize,
+    drawn: BTreeMap<u128, PointId>,
+}
+
+impl Sample {
+    fn draw(&mut self, row: &Row) -> Result<()> {
+        self.drawn
+            .insert(self.entropy.next_u128(), PointId::stored(&row.id));
+        if self.drawn.len() > self.limit {
+            self.drawn.pop_last();
+        }
+        Ok(())
+    }
 }
 
 impl Search {
@@ -296,18 +315,17 @@ impl Scope<'_> {
             .await
     }
 
-    /// Keeps the points with the smallest random numbers.
     async fn sample(&self) -> Result<Vec<(PointId, f64)>> {
         let entropy = self.collection.tenant.caller().service().entropy();
-        let (limit, mut drawn) = (self.limit.min(limits::QUERY_LIMIT_MAX), BTreeMap::new());
-        let draw = |row: &Row| {
-            drawn.insert(entropy.next_u128(), PointId::stored(&row.id));
-            if drawn.len() > limit {
-                drawn.pop_last();
-            }
-            Ok(())
+        let sample = Sample {
+            entropy: SeededEntropy::new(entropy.next_u128() as u64),
+            limit: self.limit.min(limits::QUERY_LIMIT_MAX),
+            drawn: BTreeMap::new(),
         };
-        self.collection.scan(self.filter.clone(), &[], draw).await?;
+        let scan = self
+            .collection
+            .scan(self.filter.clone(), &[], sample, Sample::draw);
+        let drawn = scan.await?.drawn;
         Ok(drawn.into_values().map(|id| (id, NO_SCORE)).collect())
     }
 }

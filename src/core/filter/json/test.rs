@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
+use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::filter::pattern::Pattern;
 use crate::rows::json::{microseconds, term_of};
@@ -163,6 +164,7 @@ impl PathTest {
     }
 
     fn passes(&self, element: &Json) -> bool {
+        checkpoint();
         match (&self.test, element) {
             (JsonTest::Null, _) => element.is_null(),
             (_, Json::Null) => false,
@@ -192,6 +194,7 @@ impl PathTest {
                 if *op == TokenOp::Sequence {
                     return own_words
                         .windows(self.words.len())
+                        .inspect(|_| checkpoint())
                         .any(|window| window == self.words);
                 }
                 let own_words = BTreeSet::from_iter(&own_words);

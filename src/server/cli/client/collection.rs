@@ -61,7 +61,7 @@ impl<'a> CollectionCall<'a> {
         };
         Ok(Value::from_iter([(
             "result",
-            operation.run(request).await?,
+            operation.run(request, Ok).await?,
         )]))
     }
 }

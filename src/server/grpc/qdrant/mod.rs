@@ -139,29 +139,29 @@ async fn run(
         .or(text("vector_name"))
         .unwrap_or_default()
         .to_owned();
-    let result = operation
-        .run(qdrant::Request {
-            caller: caller.clone(),
-            tenant,
-            item,
-            waits: body["wait"] == true,
-            body,
-            n_bytes,
-        })
-        .await
-        .map_err(|error| {
-            match error.kind() {
-                // Clients tell these errors by their first words.
-                ErrorKind::NotFound | ErrorKind::InvalidRequest | ErrorKind::Conflict => {
-                    Error::new(error.kind(), error.code(), qdrant::describe_error(&error))
-                }
-                _ => error,
+    let request = qdrant::Request {
+        caller: caller.clone(),
+        tenant,
+        item,
+        waits: body["wait"] == true,
+        body,
+        n_bytes,
+    };
+    let service = service.clone();
+    let encode = move |result| {
+        let reply = replies::envelope(reply_type, result, service.clock().seconds_since(start_us));
+        frames::single(&encode::message(reply_type, reply))
+    };
+    let frame = operation.run(request, encode).await.map_err(|error| {
+        match error.kind() {
+            // Clients tell these errors by their first words.
+            ErrorKind::NotFound | ErrorKind::InvalidRequest | ErrorKind::Conflict => {
+                Error::new(error.kind(), error.code(), qdrant::describe_error(&error))
             }
-        })?;
-    let reply = replies::envelope(reply_type, result, service.clock().seconds_since(start_us));
-    Ok(whole_response(caller.charge_response(frames::single(
-        &encode::message(reply_type, reply),
-    )?)?))
+            _ => error,
+        }
+    })?;
+    Ok(whole_response(caller.charge_response(frame)?))
 }
 
 #[cfg(test)]
