@@ -18,7 +18,7 @@ from application.running import print_sections
 from vectors import remote
 from vectors.arguments import names, pair
 
-from . import peer, states
+from . import memory, peer, states
 from .deployment import STORES, Deployment
 from .workload import BATCH_ROWS, DIMENSIONS, Shape, Workload
 
@@ -34,6 +34,8 @@ def parse() -> argparse.Namespace:
     known = states.STATES
     add("--states", type=partial(names, known), default=known, help=f"some of {','.join(known)}; none: --states=")
     add("--seconds", type=float, default=30, help="of queries in each state (%(default)s)")
+    add("--limits", metavar="MIB", type=int, nargs="+", default=[], help="memory limits to hold under all work at once")
+    add("--limit-seconds", type=float, default=300, help="under each of them (%(default)s)")
     add("--postgres", metavar="FOLDER", type=Path, help="the programs of a PostgreSQL with pgvector, to compare with")
     add("--peer-rows", type=int, default=50_000, help="the rows of both sides in that comparison (%(default)s)")
     add("--keep", metavar="FOLDER", type=Path, help="keeps the loaded stores there, or uses those it has")
@@ -68,6 +70,8 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
     if given.states:
         yield f"{given.rows:,} rows of {DIMENSIONS:,} dimensions, seed {given.seed}, store: {given.store}"
         yield from states.measure(deployment_of(given, home, given.rows), given.states, given.seconds)
+    if given.limits:
+        yield memory.measure(deployment_of(given, home, given.rows), given.limits, given.limit_seconds)
     if given.postgres:
         yield peer.measure(deployment_of(given, home, given.peer_rows), given.postgres.resolve(), given.seconds)
 

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from vectors.loading import Batch
 from vectors.processes import started
-from vectors.server import NAMESPACE, Client
+from vectors.server import NAMESPACE, Client, Unavailable
 
 from .workload import BATCH_ROWS, Shape, Workload, upsert_body
 
@@ -23,8 +23,24 @@ WRITERS = 4
 STEADY_ROWS = 50
 STEADY_REQUESTS_PER_SECOND = 10
 EXPORTED_ROWS = 5_000
+RETRIES_MAX = 60
 
-Send = Callable[[Batch], None]
+# Returns the number of retries, if the server may ask for any.
+Send = Callable[[Batch], int | None]
+
+
+def exchange_with_retries(client: Client, path: str, body: bytes) -> int:
+    """Repeats a request while the server has no room for it, as the official clients do. Returns the retries."""
+    for n_retries in range(RETRIES_MAX):
+        try:
+            client.exchange("POST", path, body)
+        except (Unavailable, ConnectionError):
+            # A refusal before the end of the body closes the connection.
+            time.sleep(1)
+            client.reconnect()
+        else:
+            return n_retries
+    raise TimeoutError(f"{path}: expected an answer within {RETRIES_MAX} attempts, found only refusals")
 
 
 class Target(Protocol):
@@ -41,8 +57,8 @@ class HttpTarget:
     def writer(self) -> Iterator[Send]:
         client = Client(self.port)
 
-        def send(batch: Batch) -> None:
-            client.exchange("POST", NAMESPACE, upsert_body(batch))
+        def send(batch: Batch) -> int:
+            return exchange_with_retries(client, NAMESPACE, upsert_body(batch))
 
         with client.socket:
             yield send
@@ -55,6 +71,9 @@ class Work:
     rows: int = 0
     seconds: float = 0
     request_seconds: list[float] = field(default_factory=list)
+    # Of the new rows whose writes were acknowledged.
+    numbers: list[int] = field(default_factory=list)
+    n_retries: int = 0
 
 
 class Neighbour(Protocol):
@@ -73,6 +92,7 @@ class Writers:
         numbers = itertools.count()
         lock = threading.Lock()
         began = time.monotonic()
+        work = Work()
 
         def write(_: int) -> list[float]:
             request_seconds: list[float] = []
@@ -85,12 +105,17 @@ class Writers:
                     batch = workload.batch(self.first_row + number * self.batch_rows, self.batch_rows)
                     time.sleep(max(0, began + number * self.interval_seconds - time.monotonic()))
                     sent = time.monotonic()
-                    send(batch)
+                    n_retries = send(batch) or 0
                     request_seconds.append(time.monotonic() - sent)
+                    with lock:
+                        work.n_retries += n_retries
+                        work.numbers += batch["number"][self.batch_rows // 2 :].tolist()
 
         with ThreadPoolExecutor(WRITERS) as pool:
-            request_seconds = list(itertools.chain(*pool.map(write, range(WRITERS))))
-        return Work(len(request_seconds) * self.batch_rows, time.monotonic() - began, request_seconds)
+            work.request_seconds = list(itertools.chain(*pool.map(write, range(WRITERS))))
+        work.rows = len(work.request_seconds) * self.batch_rows
+        work.seconds = time.monotonic() - began
+        return work
 
 
 def steady_writers(target: Target, first_row: int) -> Writers:
@@ -116,7 +141,7 @@ class Reader:
         work = Work()
         for body in itertools.takewhile(lambda _: not is_over(), self.bodies(workload)):
             sent = time.monotonic()
-            client.exchange("POST", f"{NAMESPACE}/query", body)
+            work.n_retries += exchange_with_retries(client, f"{NAMESPACE}/query", body)
             work.request_seconds.append(time.monotonic() - sent)
         work.seconds = sum(work.request_seconds)
         return work

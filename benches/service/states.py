@@ -41,12 +41,19 @@ class Measurement:
     work: Work | None
 
 
-def observe(deployment: Deployment, server: Server, state: str, seconds: float, other: Neighbour | None) -> Measurement:
+def observe(
+    deployment: Deployment,
+    server: Server,
+    state: str,
+    seconds: float,
+    other: Neighbour | None,
+    rate: int = QUERIES_PER_SECOND,
+) -> Measurement:
     print(f"measuring {state}", file=sys.stderr)
     workload = deployment.workload
-    count = round(seconds * QUERIES_PER_SECOND)
+    count = round(seconds * rate)
     bodies = [query.body() for query in itertools.islice(workload.queries(state), count)]
-    times = arrival_times(QUERIES_PER_SECOND, count, workload.shape.seed)
+    times = arrival_times(rate, count, workload.shape.seed)
     with contextlib.ExitStack() as stack:
         work = stack.enter_context(beside(workload.shape, other)) if other else None
         # Opened anew for each state, since a server closes idle connections.

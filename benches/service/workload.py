@@ -76,12 +76,15 @@ class Workload:
         return str(uuid.UUID(bytes=digest, version=4))
 
     def batch(self, start: int, count: int) -> Batch:
-        """Makes the rows from number `start` on. After the first `shape.rows`, half of them take the ids of those."""
+        """Makes the rows from number `start` on. After the first `shape.rows`, the first half take the ids of those."""
+        return self.new_batch(start, count, n_replacing=count // 2 if start >= self.shape.rows else 0)
+
+    def new_batch(self, start: int, count: int, n_replacing: int = 0) -> Batch:
         random = np.random.default_rng([self.shape.seed, start])
         numbers: Integers = np.arange(start, start + count)
         id_numbers = numbers.copy()
-        if start >= self.shape.rows:
-            id_numbers[: count // 2] = random.choice(self.shape.rows, count // 2, replace=False)
+        if n_replacing:
+            id_numbers[:n_replacing] = random.choice(self.shape.rows, n_replacing, replace=False)
         own = (self.first_passage + numbers) % self.n_writable
         others = random.integers(self.n_writable, size=(count, TEXT_BYTES // PASSAGE_BYTES - 1))
         texts = [". ".join(self.passages[at] for at in row) for row in np.column_stack([own, others]).tolist()]

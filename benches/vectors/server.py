@@ -25,6 +25,10 @@ SETTINGS = {"log.level": "error", "cache.result_size": "0B", "storage.instance_m
 FLUSH_BY_HAND = {"flush.size": "1GiB", "tail.slow_size": "2GiB", "tail.max_size": "3GiB"}
 
 
+class Unavailable(Exception):
+    """The server has answered 503."""
+
+
 class Client:
     """One connection to a server."""
 
@@ -58,6 +62,8 @@ class Client:
             for part in request:
                 self.socket.sendall(part)
             status, text = self.receive()
+            if status == 503:
+                raise Unavailable(text)
             if status != 429:
                 assert status == 200, text
                 return text
@@ -105,6 +111,8 @@ class Server:
         self, binary: str, store: str | Path, settings: Mapping[str, str] | None = None, port: int = 0
     ) -> None:
         url = str(store) if "://" in str(store) else f"file://{store}"
+        self.url = url
+        self.settings = settings
         command = [binary, "serve", "--listen", f"127.0.0.1:{port}", "--storage-url", url]
         command += [f"--set={key}={value}" for key, value in {**SETTINGS, **(settings or {})}.items()]
         environment = os.environ | dict.fromkeys(("NO_PROXY", "no_proxy"), "127.0.0.1")

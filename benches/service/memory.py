@@ -1,0 +1,101 @@
+"""Every kind of heavy work at once, on a server whose only setting is its memory limit."""
+
+import contextlib
+import itertools
+import json
+import sys
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+
+from vectors.report import table
+from vectors.server import ADMIN, NAMESPACE, Client, Server, encoded
+
+from .arrivals import percentiles_ms
+from .deployment import Deployment
+from .neighbours import HttpTarget, Neighbour, Reader, Work, Writers, beside
+from .states import counter, observe
+from .workload import BATCH_ROWS, Workload
+
+LOADED_ROWS = 20_000
+# Far above the numbers that the writers reach.
+FIRST_LOADED_ROW = 1_000_000_000
+PAGE_ROWS = 10_000
+HEAD = ["limit MiB", "peak MiB", "rows written", "rows loaded", "pages exported", "exact searches", "retries"]
+HEAD += ["p99 of queries, ms", "failed", "waits for room", "lost rows"]
+
+
+@dataclass(frozen=True)
+class Loader:
+    """One bulk load after another, of new rows as NDJSON."""
+
+    port: int
+
+    def lines(self, workload: Workload, start: int) -> bytes:
+        batch = workload.new_batch(start, BATCH_ROWS)
+        columns = {name: values.tolist() for name, values in batch.items() if name != "vector"}
+        columns["vector"] = [encoded(vector) for vector in batch["vector"]]
+        rows = (dict(zip(columns, values, strict=True)) for values in zip(*columns.values(), strict=True))
+        return "".join(f"{json.dumps(row)}\n" for row in rows).encode()
+
+    def run(self, workload: Workload, is_over: Callable[[], bool]) -> Work:
+        work = Work()
+        head = f"POST {ADMIN}/bulk?format=ndjson HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n"
+        for first_row in itertools.takewhile(lambda _: not is_over(), itertools.count(FIRST_LOADED_ROW, LOADED_ROWS)):
+            client = Client(self.port)
+            starts = []
+            # A refusal may come before the end of the body.
+            with client.socket, contextlib.suppress(ConnectionError):
+                client.socket.sendall(head.encode())
+                for start in range(first_row, first_row + LOADED_ROWS, BATCH_ROWS):
+                    if not is_over():
+                        client.write(self.lines(workload, start))
+                        starts.append(start)
+                client.socket.sendall(b"0\r\n\r\n")
+                status, text = client.receive()
+                assert status in (200, 429, 503), text
+                if status == 200:
+                    work.numbers += [number for start in starts for number in range(start, start + BATCH_ROWS)]
+                    continue
+            work.n_retries += 1
+            time.sleep(1)
+        work.rows = len(work.numbers)
+        return work
+
+
+def n_lost(server: Server, workload: Workload, numbers: Iterable[int]) -> int:
+    """Counts the new rows that are missing. No other write has their ids."""
+    missing = {workload.id_of(number) for number in numbers}
+    query: dict[str, object] = {"rank_by": ["id", "asc"], "limit": PAGE_ROWS}
+    while rows := server.client.ask("POST", f"{NAMESPACE}/query", json.dumps(query))["rows"]:
+        missing -= {row["id"] for row in rows}
+        query["filters"] = ["id", "Gt", rows[-1]["id"]]
+    return len(missing)
+
+
+def measure_limit(deployment: Deployment, limit_mib: int, seconds: float) -> list[str]:
+    deployment = replace(deployment, settings={"memory.limit": f"{limit_mib}MiB", **deployment.settings})
+    shape = deployment.workload.shape
+    with deployment.serve() as server:
+        neighbours: list[Neighbour] = [Writers(HttpTarget(server.port), shape.rows), Loader(server.port)]
+        neighbours += [Reader(server.port, kind) for kind in ("export", "export", "exact", "exact")]
+        with contextlib.ExitStack() as stack:
+            works = [stack.enter_context(beside(shape, neighbour)) for neighbour in neighbours]
+            queries = observe(deployment, server, f"a limit of {limit_mib} MiB", seconds, None, rate=10)
+        written, loaded, *reads = works
+        peak_mib = server.peak_mib()
+        n_waits = counter(server, "memory_waits_total")
+        print("killing the server, and reading the rows from another", file=sys.stderr)
+        server.process.kill()
+        with Server(deployment.binary, server.url, server.settings) as successor:
+            n_lost_rows = n_lost(successor, deployment.workload, written.numbers + loaded.numbers)
+            successor.process.kill()
+    n_reads = [sum(len(work.request_seconds) for work in pair) for pair in (reads[:2], reads[2:])]
+    n_failed = sum(not sample.reply.is_success for sample in queries.samples)
+    figures = [limit_mib, peak_mib, written.rows, loaded.rows, *n_reads, sum(work.n_retries for work in works)]
+    figures += [percentiles_ms(queries.samples, 99)[0], n_failed, n_waits, n_lost_rows]
+    return [f"{figure:,.0f}" for figure in figures]
+
+
+def measure(deployment: Deployment, limits_mib: Iterable[int], seconds: float) -> str:
+    return table(HEAD, [measure_limit(deployment, limit_mib, seconds) for limit_mib in limits_mib], 0)
