@@ -79,7 +79,9 @@ def test_table_that_loses_its_identity_is_released_and_followed_again_once_mende
 
 @pytest.mark.quick
 def test_statements_work_within_a_migration_of_any_role_while_no_follower_runs(rig):
-    rig.sql(f"{TABLE}; create role migrator; alter table items owner to migrator; grant all on schema public to migrator")
+    rig.sql(
+        f"{TABLE}; create role migrator; alter table items owner to migrator; grant all on schema public to migrator"
+    )
     kill(rig.follow())
     rig.sql(
         "create table audit (tag text, role name); grant insert on audit to migrator;"
