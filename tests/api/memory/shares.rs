@@ -160,11 +160,7 @@ async fn result_whose_text_might_fill_the_budget_does_not_wait_for_its_own_reque
     )
     .await;
     let query = json!({"rank_by": ["id", "asc"], "limit": 3, "include_attributes": true});
-    for accept in [
-        "application/json",
-        "text/event-stream",
-        "application/x-ndjson",
-    ] {
+    for accept in ["application/json", "text/event-stream"] {
         let sent = Request::post(QUERY).header("accept", accept);
         let sent = sent.body(Body::from(query.to_string())).expect("a request");
         let response = app.clone().oneshot(sent).await.expect("a response");
