@@ -11,7 +11,6 @@ from processes import BINARY, eventually
 from samples import Samples, p99_ms, process_figures
 
 SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "1200"))
-MEMORY_LIMIT_MIB = 512
 # A deleted namespace keeps its log for an hour, and a few records for good. Every collection visits the namespace
 # during that hour, so the number of deletions is fixed, and what they leave is bounded for each.
 N_DELETIONS = 16
@@ -50,7 +49,8 @@ def check_no_files_of_deleted_namespaces(bucket, census):
 
 def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, bucket, seed, show):
     assert SECONDS >= 240, "a shorter run has too few queries and collections to judge"
-    settings = SPED_UP | {"memory.limit": f"{MEMORY_LIMIT_MIB}MiB"}
+    # If the p99 grows, the logs tell what the slow queries waited for.
+    settings = SPED_UP | {"memory.limit": "512MiB", "server.slow_request": "150ms"}
     servers = [serve(processes, BINARY, bucket.environment(), settings) for _ in range(3)]
     client = Client(servers)
     load = Load(client, seed, SECONDS / N_DELETIONS)
