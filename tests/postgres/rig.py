@@ -129,7 +129,7 @@ class Rig:
 
     def triggers_and_schemas(self):
         names = "select evtname from pg_event_trigger union all select nspname from pg_namespace"
-        return [name for (name,) in self.sql(names) if name.startswith("elacsym")]
+        return [name for (name,) in self.sql(names) if name.startswith(("elacsym", "pg_items", "_pg_"))]
 
     def drop_trigger(self):
         self.sql(f"drop schema {self.triggers_and_schemas()[0]} cascade")

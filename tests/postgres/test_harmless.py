@@ -124,6 +124,25 @@ def test_administrator_creates_and_drops_the_event_trigger_for_a_role_that_may_n
     assert rig.slots_and_publications() == rig.triggers_and_schemas() == []
 
 
+def test_trigger_takes_any_prefix_outlasts_its_superuser_and_leaves_no_schema(rig):
+    rig.sql(f"{TABLE}; create role follower login superuser")
+    kill(rig.follow("--slot-prefix=pg", url=rig.postgres.url.replace("app@", "follower@")))
+    rig.sql("alter role follower nosuperuser")
+    rig.sql("alter table items replica identity nothing; delete from items")
+    rig.sql(f"drop event trigger {rig.triggers_and_schemas()[0]}")
+    rig.run("--slot-prefix=pg", "--stop")
+    assert rig.slots_and_publications() == rig.triggers_and_schemas() == []
+
+
+def test_trigger_does_not_hold_up_a_migration_behind_another(rig):
+    rig.sql(PARTITIONED)
+    kill(rig.follow())
+    with rig.postgres.connect() as connection, connection.transaction():
+        connection.execute("alter table low replica identity nothing")
+        rig.sql("set statement_timeout = '400ms'; alter table high replica identity nothing")
+    assert can_update(rig)
+
+
 def test_publication_without_a_trigger_is_withdrawn_while_the_server_hangs(rig):
     rig.sql(TABLE)
     follower = rig.follow()

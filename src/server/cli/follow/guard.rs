@@ -8,7 +8,7 @@ use super::Follower;
 use super::postgres::{
     Backend, Lookout, Publication, create_trigger_sql, drop_trigger_sql, publish_generated_sql,
 };
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::runtime::clock::sleep_ms;
 
 /// The time between two looks at the publications, and the time after a look that failed, milliseconds.
@@ -17,7 +17,7 @@ const RETRY_MS: u64 = 1_000;
 /// The time between two looks at the locks, milliseconds. It is well below PostgreSQL's default `deadlock_timeout`.
 const LOCK_POLL_MS: u64 = 250;
 
-/// Creates the event trigger, or tells an administrator how to.
+/// Creates the event trigger, or tells an administrator how to. The table is followed either way.
 pub(super) async fn install_trigger(follower: &Follower<'_>) -> Result<()> {
     let name = &follower.plan.slot;
     let status = follower.lookout.trigger_status(name).await?;
@@ -27,7 +27,6 @@ pub(super) async fn install_trigger(follower: &Follower<'_>) -> Result<()> {
     let reason = if status.is_superuser {
         match follower.lookout.create_trigger(name).await {
             Ok(()) => return Ok(()),
-            Err(error) if error.kind() == ErrorKind::Unavailable => return Err(error),
             Err(error) => error.message().to_owned(),
         }
     } else {
@@ -44,7 +43,8 @@ pub(super) async fn install_trigger(follower: &Follower<'_>) -> Result<()> {
 pub(super) async fn remove_trigger(follower: &Follower<'_>) -> Result<()> {
     let name = &follower.plan.slot;
     let status = follower.lookout.trigger_status(name).await?;
-    if !status.exists || (status.is_superuser && follower.lookout.drop_trigger(name).await.is_ok())
+    if !status.has_schema
+        || (status.is_superuser && follower.lookout.drop_trigger(name).await.is_ok())
     {
         return Ok(());
     }
