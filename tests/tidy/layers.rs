@@ -45,13 +45,14 @@ const LAYERS: &[(&str, &str)] = &[
     ("db",               "CORE IO engine background node"),
     // All its files are tests, which may import any lower layer.
     ("tests",            ""),
-    // Service. `files` needs `format` to import segment files. `wire` needs `runtime` for the memory meter, and `text` for highlights.
+    // Service. `files` needs `format` to import segment files. `wire` needs `runtime` for the memory meter, `rows` for stored JSON, and
+    // `text` for highlights.
     ("files",            "BASE rows format"),
     ("chunks",           "BASE rows models"),
     ("documents",        "BASE files chunks"),
     ("access",           "BASE config runtime store filter format fleet"),
     ("tenancy",          "BASE config runtime store query format engine access"),
-    ("wire",             "BASE config runtime models text filter query format fleet engine files access tenancy"),
+    ("wire",             "BASE config runtime models rows text filter query format fleet engine files access tenancy"),
     ("import",           "BASE config runtime query engine db files tenancy wire"),
     ("service",          "BASE ENGINE config telemetry runtime models query format fleet access tenancy wire import"),
     ("qdrant",           "BASE runtime rows text query engine tenancy wire service"),

@@ -11,7 +11,7 @@ use super::point::{PointId, has_id};
 use super::text::TextIndex;
 use super::vector::Space;
 use crate::error::cancellation::checkpoint;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::rows::json::{microseconds, to_raw};
 use crate::types::document::RawValue;
 use crate::types::filter::{Filter, JsonTest, TokenOp};
@@ -46,6 +46,9 @@ pub(super) const CONDITION_FIELDS: [&str; 10] = [
 ];
 /// Levels of filters in one another. Each takes up to three of the engine's.
 const DEPTH_MAX: usize = limits::FILTER_DEPTH_MAX / 3;
+
+/// The text that `min_should` may repeat in one filter. A query keeps several forms of its filter.
+const REPEATED_BYTES_MAX: usize = 16 << 20;
 
 /// The parts of a collection on which the meaning of a filter depends.
 #[derive(Debug, Clone)]
@@ -97,9 +100,17 @@ pub(super) fn parse_time(field: &Field<'_>) -> Result<i64> {
         .ok_or_else(|| field.expected("a date or a time of RFC 3339"))
 }
 
+/// A condition of `min_should`, and what each copy of the condition adds to the filter.
+struct Alternative {
+    filter: Filter,
+    n_nodes: usize,
+    n_bytes: usize,
+}
+
 struct Parser<'a> {
     context: &'a Context,
     n_nodes: usize,
+    repeated_bytes: usize,
     depth: usize,
     /// The path of the elements that `nested` tests; empty outside of it.
     outer_path: JsonPath,
@@ -110,6 +121,7 @@ impl<'a> Parser<'a> {
         Self {
             context,
             n_nodes: 0,
+            repeated_bytes: 0,
             depth: 0,
             outer_path: JsonPath::default(),
         }
@@ -123,6 +135,18 @@ impl<'a> Parser<'a> {
                 "a filter has at most {} conditions and values, found more",
                 limits::FILTER_NODES_MAX
             )));
+        }
+        Ok(())
+    }
+
+    fn count_repeated(&mut self, n_bytes: usize) -> Result<()> {
+        self.repeated_bytes += n_bytes;
+        if self.repeated_bytes > REPEATED_BYTES_MAX {
+            let message = format!(
+                "`min_should` repeats its conditions: expected at most {REPEATED_BYTES_MAX} bytes of their texts in all, found more; use fewer \
+                 or shorter conditions"
+            );
+            return Err(Error::new(ErrorKind::TooLarge, Code::TooLarge, message));
         }
         Ok(())
     }
@@ -142,7 +166,13 @@ impl<'a> Parser<'a> {
         if let Some(clause) = field.get("min_should") {
             let sized = |item: &Field<'_>| {
                 let n_earlier = self.n_nodes;
-                Ok((self.condition(item)?, self.n_nodes - n_earlier))
+                let earlier_bytes = self.repeated_bytes;
+                let filter = self.condition(item)?;
+                Ok(Alternative {
+                    filter,
+                    n_nodes: self.n_nodes - n_earlier,
+                    n_bytes: text_bytes(item.value) + self.repeated_bytes - earlier_bytes,
+                })
             };
             let conditions = clause.required("conditions")?.list(sized)?;
             all.push(self.at_least(clause.required("min_count")?.positive_count()?, &conditions)?);
@@ -151,8 +181,8 @@ impl<'a> Parser<'a> {
         Ok(<[Filter; 1]>::try_from(all).map_or_else(Filter::And, |[only]| only))
     }
 
-    /// Splits the conditions in halves, and tries each share of the count. Each condition comes with its number of nodes.
-    fn at_least(&mut self, count: usize, conditions: &[(Filter, usize)]) -> Result<Filter> {
+    /// Splits the conditions in halves, and tries each share of the count.
+    fn at_least(&mut self, count: usize, conditions: &[Alternative]) -> Result<Filter> {
         if count == 0 || count > conditions.len() {
             return Ok(if count == 0 {
                 everything()
@@ -161,10 +191,11 @@ impl<'a> Parser<'a> {
             });
         }
         if count == 1 || count == conditions.len() {
-            self.count(conditions.iter().map(|(_, n_nodes)| n_nodes).sum())?;
+            self.count(conditions.iter().map(|condition| condition.n_nodes).sum())?;
+            self.count_repeated(conditions.iter().map(|condition| condition.n_bytes).sum())?;
             let copies = conditions
                 .iter()
-                .map(|(condition, _)| condition.clone())
+                .map(|condition| condition.filter.clone())
                 .collect();
             return Ok(if count == 1 {
                 Filter::Or(copies)
@@ -338,6 +369,15 @@ impl<'a> Parser<'a> {
             "phrase" => words(TokenOp::Sequence),
             _ => Ok(JsonTest::Prefix(operand.text()?.to_owned())),
         }
+    }
+}
+
+fn text_bytes(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(text_bytes).sum(),
+        Value::Object(entries) => entries.values().map(text_bytes).sum(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
     }
 }
 

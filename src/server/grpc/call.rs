@@ -170,14 +170,28 @@ impl Call {
     }
 }
 
+fn frame_all(messages: impl IntoIterator<Item = impl Message>) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for message in messages {
+        frames::append(&mut bytes, &message)?;
+    }
+    Ok(bytes)
+}
+
 /// Frames messages, and charges them to the memory budget until they are sent.
 pub(super) fn encode(
     caller: &Caller,
     messages: impl IntoIterator<Item = impl Message>,
 ) -> Result<Bytes> {
-    let mut bytes = Vec::new();
-    for message in messages {
-        frames::append(&mut bytes, &message)?;
-    }
-    caller.charge_response(bytes)
+    caller.charge_response(frame_all(messages)?)
+}
+
+/// Like `encode`, for the messages that `convert` makes of a result of `result_bytes`. A large result is converted on the compute pool.
+pub(super) async fn encode_result<I: IntoIterator<Item: Message>>(
+    caller: &Caller,
+    result_bytes: u64,
+    convert: impl FnOnce() -> Result<I> + Send + 'static,
+) -> Result<Bytes> {
+    let framing = caller.encode_result(result_bytes, move || frame_all(convert()?));
+    caller.charge_response(framing.await?)
 }

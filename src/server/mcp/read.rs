@@ -4,6 +4,7 @@ use elacsym_api::chunks::row::{self, BOOKKEEPING, HIGHLIGHTS, SHOWN_PER_FILE, SO
 use elacsym_api::wire::namespace::metadata::{list_view, parse_list};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::body::parse_query;
+use elacsym_api::wire::query::views::parse_tree;
 use elacsym_api::{Action, Caller, Tenant};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -204,31 +205,33 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
             json!({HIGHLIGHTS: ["Highlight", text, {"fragment_limit": HIGHLIGHTS_MAX}]});
     }
     select_attributes(&mut body, &schema, attributes)?;
-    let mut response = query(&tenant, &body).await?;
-    let mut documents = take_documents(&mut response);
-    documents
-        .iter_mut()
-        .filter(|_| are_chunks)
-        .for_each(present_chunk);
-    let mut result = json!({"documents": documents});
-    if uses_meaning || has_examples {
-        result["note"] = RANKED_BY_MEANING.into();
-    } else {
-        result["total"] = response["total"].take();
-    }
-    if lacks_words {
-        result["note"] = NOTHING_SEARCHABLE.into();
-    }
-    add_remarks(&mut result, &response);
-    fit(
-        &result,
-        "documents",
-        if are_chunks {
-            CHUNK_CHARS
+    let present = move |mut response: Json| {
+        let mut documents = take_documents(&mut response);
+        documents
+            .iter_mut()
+            .filter(|_| are_chunks)
+            .for_each(present_chunk);
+        let mut result = Json::from_iter([("documents", documents)]);
+        if uses_meaning || has_examples {
+            result["note"] = RANKED_BY_MEANING.into();
         } else {
-            PREVIEW_CHARS
-        },
-    )
+            result["total"] = response["total"].take();
+        }
+        if lacks_words {
+            result["note"] = NOTHING_SEARCHABLE.into();
+        }
+        add_remarks(&mut result, &response);
+        fit(
+            &result,
+            "documents",
+            if are_chunks {
+                CHUNK_CHARS
+            } else {
+                PREVIEW_CHARS
+            },
+        )
+    };
+    query(&tenant, &body, present).await
 }
 
 /// The attribute with the text, if the namespace holds the chunks of files.
@@ -314,16 +317,20 @@ pub(super) async fn get_documents(caller: Caller, arguments: GetDocuments) -> Re
         .collect();
     let mut body = json!({"filters": ["id", "In", ids], "limit": limit});
     select_attributes(&mut body, &schema, arguments.attributes)?;
-    let mut documents = take_documents(&mut query(&tenant, &body).await?);
-    ids.retain(|id| documents.iter().all(|document| document["id"] != *id));
-    documents
-        .iter_mut()
-        .for_each(|document| skip_text(document, arguments.text_offset));
-    fit(
-        &json!({"documents": documents, "not_found": ids}),
-        "documents",
-        DOCUMENT_CHARS,
-    )
+    let text_offset = arguments.text_offset;
+    let present = move |mut response: Json| {
+        let mut documents = take_documents(&mut response);
+        ids.retain(|id| documents.iter().all(|document| document["id"] != *id));
+        documents
+            .iter_mut()
+            .for_each(|document| skip_text(document, text_offset));
+        fit(
+            &Json::from_iter([("documents", documents), ("not_found", ids)]),
+            "documents",
+            DOCUMENT_CHARS,
+        )
+    };
+    query(&tenant, &body, present).await
 }
 
 #[derive(Deserialize, JsonSchema, Default, Clone, Copy)]
@@ -394,13 +401,17 @@ pub(super) async fn aggregate(caller: Caller, arguments: Aggregate) -> Result<Js
         body["group_by"] = arguments.group_by.into_iter().map(key).collect();
         (body["limit"], body["offset"]) = (limit.into(), arguments.offset.into());
     }
-    let mut response = query(&tenant, &body).await?;
-    let mut result = match response["aggregation_groups"].take() {
-        Json::Array(groups) => json!({"may_have_more": groups.len() == limit, "groups": groups}),
-        _ => response["aggregations"].take(),
+    let present = move |mut response: Json| {
+        let mut result = match response["aggregation_groups"].take() {
+            Json::Array(groups) => {
+                json!({"may_have_more": groups.len() == limit, "groups": groups})
+            }
+            _ => response["aggregations"].take(),
+        };
+        add_remarks(&mut result, &response);
+        fit(&result, "groups", PREVIEW_CHARS)
     };
-    add_remarks(&mut result, &response);
-    fit(&result, "groups", PREVIEW_CHARS)
+    query(&tenant, &body, present).await
 }
 
 async fn admit(caller: &Caller, namespace: &str) -> Result<Tenant> {
@@ -436,12 +447,20 @@ fn select_attributes(body: &mut Json, schema: &NamespaceSchema, names: Vec<Strin
     Ok(())
 }
 
-async fn query(tenant: &Tenant, body: &Json) -> Result<Json> {
+/// Runs a query, and returns what `present` makes of its response, on the compute pool if that is large.
+async fn query(
+    tenant: &Tenant,
+    body: &Json,
+    present: impl FnOnce(Json) -> Result<Json> + Send + 'static,
+) -> Result<Json> {
     let (mut body, _reservation) = tenant.caller().parse(body, parse_query).await?;
     let response = tenant.run_query(&mut body).await?;
     let text = tenant.encode_response(response, body.format, 0).await?;
-    serde_json::from_slice(&text)
-        .map_err(|error| Error::internal("cannot read the response").with_source(error))
+    let n_bytes = text.len() as u64;
+    tenant
+        .caller()
+        .encode_result(n_bytes, move || present(parse_tree(&text)?))
+        .await
 }
 
 /// Takes the rows without their scores: the order says as much.

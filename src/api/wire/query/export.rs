@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::body::{QueryBody, ResponseFormat, parse_query};
 use super::reply::encode_query;
-use crate::error::{Error, Result};
+use super::views::parse_tree;
+use crate::error::Result;
 use crate::query::reply::QueryResponse;
 use crate::runtime::Meter;
 
@@ -56,9 +57,7 @@ impl Export {
 
 /// Transposes the rows of a query response into columns.
 fn to_columns(response: &[u8], result_bytes: u64) -> Result<Export> {
-    let mut response: Value = serde_json::from_slice(response).map_err(|error| {
-        Error::internal("the query response is not valid JSON").with_source(error)
-    })?;
+    let mut response = parse_tree(response)?;
     let rows = match response["rows"].take() {
         Value::Array(rows) => rows,
         _ => Vec::new(),

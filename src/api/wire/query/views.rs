@@ -13,6 +13,7 @@ use serde_json::{Value as Json, json};
 
 use super::distance::DistView;
 use super::explanation::ExplanationView;
+use crate::error::Error;
 use crate::query::reply::{ComputedValue, Group, Row, Total};
 use crate::text::Fragment;
 use crate::types::nesting::{Container, Containers, is_below};
@@ -205,6 +206,13 @@ fn stored_objects(value: &Value) -> Option<Vec<&RawValue>> {
         _ => None,
     });
     objects.collect()
+}
+
+/// Parses JSON that the server has written, for a protocol that needs its tree. Small objects take ninety times their text, so a long
+/// text passes checkpoints. Errors: `Internal`.
+pub fn parse_tree(text: &[u8]) -> Result<Json, Error> {
+    let tree = str::from_utf8(text).ok().and_then(crate::rows::json::parse);
+    tree.ok_or_else(|| Error::internal("a part of the response is not valid JSON"))
 }
 
 pub fn fragment_view(fragment: &Fragment) -> Json {

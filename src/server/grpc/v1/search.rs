@@ -16,10 +16,11 @@ use super::results::{into_stream, response_message, row_message};
 use super::value::{id_message, raw_id};
 use super::write::{metric_message, parse_batch, parse_deletion, parse_document, parse_write};
 use crate::error::{Error, Result};
-use crate::grpc::call::{Call, Reply, Write, encode};
+use crate::grpc::call::{Call, Reply, Write, encode_result};
 use crate::grpc::json::to_message;
 use crate::grpc::proto::v1 as proto;
 use crate::telemetry::Span;
+use crate::types::Value;
 use crate::types::operation::OperationKind;
 
 pub(in crate::grpc) async fn write(mut call: Call) -> Result<Reply> {
@@ -63,21 +64,29 @@ async fn admit_query(call: &mut Call, follows: bool) -> Result<(Tenant, QueryBod
     Ok((call.admit(&namespace).await?, body))
 }
 
-async fn run_query(call: &mut Call) -> Result<proto::QueryResponse> {
-    let (tenant, mut body) = admit_query(call, false).await?;
+/// Runs a query, and replies with the messages that `split` makes of its response.
+async fn run_query<I: IntoIterator<Item = proto::QueryResponse> + 'static>(
+    mut call: Call,
+    split: fn(proto::QueryResponse) -> I,
+) -> Result<Reply> {
+    let (tenant, mut body) = admit_query(&mut call, false).await?;
     let response = tenant.run_query(&mut body).await?;
     let _span = Span::child("encode");
-    response_message(&response, body.format, call.elapsed_ms())
+    let result_bytes = response.memory_bytes();
+    let format = body.format;
+    let elapsed_ms = call.elapsed_ms();
+    let convert = move || response_message(&response, format, elapsed_ms).map(split);
+    encode_result(&call.caller, result_bytes, convert)
+        .await
+        .map(Reply::Whole)
 }
 
-pub(in crate::grpc) async fn query(mut call: Call) -> Result<Reply> {
-    let response = run_query(&mut call).await?;
-    call.reply(response)
+pub(in crate::grpc) async fn query(call: Call) -> Result<Reply> {
+    run_query(call, |response| [response]).await
 }
 
-pub(in crate::grpc) async fn stream_query(mut call: Call) -> Result<Reply> {
-    let response = run_query(&mut call).await?;
-    encode(&call.caller, into_stream(response)).map(Reply::Whole)
+pub(in crate::grpc) async fn stream_query(call: Call) -> Result<Reply> {
+    run_query(call, into_stream).await
 }
 
 pub(in crate::grpc) async fn follow_changes(mut call: Call) -> Result<Reply> {
@@ -88,16 +97,15 @@ pub(in crate::grpc) async fn follow_changes(mut call: Call) -> Result<Reply> {
         ..body.format
     };
     let pages = tenant.follow(body.request, None).await?;
-    let messages = pages.map(move |page| {
-        let page = page?;
-        encode(
-            tenant.caller(),
-            into_stream(response_message(
-                &page,
-                format,
-                page.coverage.execution_us / 1_000,
-            )?),
-        )
+    let messages = pages.then(move |page| {
+        let caller = tenant.caller().clone();
+        async move {
+            let page = page?;
+            let result_bytes = page.memory_bytes();
+            let elapsed_ms = page.coverage.execution_us / 1_000;
+            let convert = move || response_message(&page, format, elapsed_ms).map(into_stream);
+            encode_result(&caller, result_bytes, convert).await
+        }
     });
     // Only a shutdown ends a feed without an error, and a client would take `OK` for its end.
     let shutdown =
@@ -130,17 +138,28 @@ pub(in crate::grpc) async fn get_document(mut call: Call) -> Result<Reply> {
         .await?
         .document(raw_id(request.id)?)
         .await?;
-    let proto::Row {
-        id,
-        vector,
-        attributes,
-        ..
-    } = row_message(&row, RowFormat::of(&nesting))?;
-    call.reply(proto::Document {
-        id,
-        vector,
-        attributes,
-    })
+    // Only JSON, which is stored as text, grows much on its way into a message.
+    let text_bytes = |(_, value): &(_, Value)| match value {
+        Value::String(text) => text.len() as u64,
+        _ => 0,
+    };
+    let result_bytes = row.attributes.iter().map(text_bytes).sum();
+    let convert = move || {
+        let proto::Row {
+            id,
+            vector,
+            attributes,
+            ..
+        } = row_message(&row, RowFormat::of(&nesting))?;
+        Ok([proto::Document {
+            id,
+            vector,
+            attributes,
+        }])
+    };
+    encode_result(&call.caller, result_bytes, convert)
+        .await
+        .map(Reply::Whole)
 }
 
 pub(in crate::grpc) async fn put_document(call: Call) -> Result<Reply> {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use elacsym_api::wire::query::views::{Field, ObjectView, format_datetime};
+use elacsym_api::wire::query::views::{Field, ObjectView, format_datetime, parse_tree};
 use serde_json::{Map, Value as Json};
 
 use crate::error::Result;
+use crate::error::cancellation::checkpoint;
 use crate::filter;
 use crate::grpc::json::{finite, required, to_json};
 use crate::grpc::proto::v1::value::Kind;
@@ -89,6 +90,7 @@ pub(super) fn value_message(value: &Value) -> proto::Value {
 }
 
 pub(super) fn attribute_messages(object: ObjectView<'_>) -> Result<BTreeMap<String, proto::Value>> {
+    checkpoint();
     let message = |field| match field {
         Field::Value(value) => Ok(value_message(value)),
         Field::Object(object) => Ok(Kind::ObjectValue(proto::Object {
@@ -96,7 +98,7 @@ pub(super) fn attribute_messages(object: ObjectView<'_>) -> Result<BTreeMap<Stri
         })
         .into()),
         Field::Objects(objects) => to_json(objects).map(json_message),
-        Field::Json(json) => to_json(json).map(json_message),
+        Field::Json(json) => parse_tree(json.get().as_bytes()).map(json_message),
     };
     object
         .fields()
@@ -105,6 +107,7 @@ pub(super) fn attribute_messages(object: ObjectView<'_>) -> Result<BTreeMap<Stri
 }
 
 pub(super) fn json_message(json: Json) -> proto::Value {
+    checkpoint();
     let kind = match json {
         Json::Null => None,
         Json::Bool(flag) => Some(Kind::BoolValue(flag)),

@@ -7,13 +7,15 @@ use elacsym_api::wire::vecstore::{
 };
 use elacsym_api::wire::write::builder::DocumentBuilder;
 use elacsym_api::wire::write::documents::{labels, operations_write};
+use prost::Message;
 
 use super::value::{field_messages, int32, int64, value_json};
 use crate::error::{Error, Result};
 use crate::filter;
-use crate::grpc::call::{Call, Reply, Write, encode};
+use crate::grpc::call::{Call, Reply, Write, encode_result};
 use crate::grpc::json::{fields, finite, optional, to_message, unless_default, vector_json};
 use crate::grpc::proto::vecstore as proto;
+use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
 use crate::tenancy::existing;
 use crate::types::document::{Document, RawValue};
@@ -182,16 +184,26 @@ fn parse_query(request: proto::QueryRequest) -> Result<(String, QueryRequest)> {
     )
 }
 
-async fn search(
+/// Runs a search, and replies with the messages that `split` makes of its response.
+async fn search<I: IntoIterator<Item: Message> + 'static>(
     call: &Call,
     (namespace, mut request): (String, QueryRequest),
-) -> Result<proto::QueryResponse> {
+    split: fn(proto::QueryResponse) -> I,
+) -> Result<Reply> {
     let response = admit(call, &namespace)
         .await?
         .query_records(&mut request)
         .await?;
+    let result_bytes = response.memory_bytes();
     let elapsed_ms = call.elapsed_ms();
-    let results = VecStoreResults::new(&response, elapsed_ms)
+    let convert = move || response_message(&response, elapsed_ms).map(split);
+    encode_result(&call.caller, result_bytes, convert)
+        .await
+        .map(Reply::Whole)
+}
+
+fn response_message(response: &QueryResponse, elapsed_ms: u64) -> Result<proto::QueryResponse> {
+    let results = VecStoreResults::new(response, elapsed_ms)
         .results
         .into_iter()
         .map(|result| {
@@ -213,17 +225,17 @@ async fn search(
 
 pub(in crate::grpc) async fn query(mut call: Call) -> Result<Reply> {
     let query = call.convert(parse_query).await?;
-    call.reply(search(&call, query).await?)
+    search(&call, query, |response| [response]).await
 }
 
 pub(in crate::grpc) async fn stream_query(mut call: Call) -> Result<Reply> {
     let query = call.convert(parse_query).await?;
-    encode(&call.caller, search(&call, query).await?.results).map(Reply::Whole)
+    search(&call, query, |response| response.results).await
 }
 
 pub(in crate::grpc) async fn hybrid_query(mut call: Call) -> Result<Reply> {
     let query = call.convert(|request| parse_search(request, true)).await?;
-    call.reply(search(&call, query).await?)
+    search(&call, query, |response| [response]).await
 }
 
 pub(in crate::grpc) async fn compact(mut call: Call) -> Result<Reply> {

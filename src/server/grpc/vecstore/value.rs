@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value as Json};
 
 use crate::error::Result;
+use crate::error::cancellation::checkpoint;
 use crate::grpc::json::finite;
 use crate::grpc::proto::vecstore::value::Kind;
 use crate::grpc::proto::vecstore::{ArrayValue, NullValue, ObjectValue, Value};
@@ -32,6 +33,7 @@ pub(super) fn field_messages(entries: Map<String, Json>) -> BTreeMap<String, Val
 }
 
 fn value_message(json: Json) -> Value {
+    checkpoint();
     let kind = match json {
         Json::Null => Some(Kind::NullValue(NullValue::NullValue.into())),
         Json::String(text) => Some(Kind::StringValue(text)),
