@@ -97,7 +97,8 @@ def send_at(connections: Sequence[Connection], requests: Sequence[bytes], times:
     """Sends each request so many seconds from now."""
     began = time.perf_counter()
     schedule = collections.deque(zip(times, requests, strict=True))
-    idle = list(connections)
+    # Taken in turn, since a server closes a connection that stays idle.
+    idle = collections.deque(connections)
     due_times: dict[Connection, float] = {}
     samples = []
     while schedule or due_times:
@@ -106,7 +107,7 @@ def send_at(connections: Sequence[Connection], requests: Sequence[bytes], times:
             if (until_due := began + schedule[0][0] - time.perf_counter()) > 0:
                 timeout = until_due
                 break
-            connection = idle.pop()
+            connection = idle.popleft()
             due_times[connection], request = schedule.popleft()
             connection.send(request)
         for connection in readable(list(due_times), timeout):
