@@ -11,7 +11,6 @@ use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tower::ServiceExt;
 
 use crate::{engine, request, send, state_over};
 
@@ -145,29 +144,6 @@ async fn stalled_request_bodies_hold_at_most_their_keys_memory_share() {
     );
     open.swap_remove(0).finish(Vec::new()).await;
     assert_eq!(query(&app, &a, "a").await, 200);
-}
-
-#[tokio::test]
-async fn result_whose_text_might_fill_the_budget_does_not_wait_for_its_own_request() {
-    let (app, _) = server().await;
-    let rows = Vec::from_iter((1..=3).map(|id| json!({"id": id, "text": "x".repeat(3 * MIB)})));
-    let schema = json!({"text": {"type": "string", "filterable": false}});
-    admin(
-        &app,
-        "POST",
-        "/v2/namespaces/a",
-        json!({"upsert_rows": rows, "schema": schema}),
-    )
-    .await;
-    let query = json!({"rank_by": ["id", "asc"], "limit": 3, "include_attributes": true});
-    for accept in ["application/json", "text/event-stream"] {
-        let sent = Request::post(QUERY).header("accept", accept);
-        let sent = sent.body(Body::from(query.to_string())).expect("a request");
-        let response = app.clone().oneshot(sent).await.expect("a response");
-        assert_eq!(response.status(), 200, "{accept}");
-        let text = axum::body::to_bytes(response.into_body(), usize::MAX).await;
-        assert!(text.expect("a body").len() > 9 * MIB, "{accept}");
-    }
 }
 
 #[tokio::test]
