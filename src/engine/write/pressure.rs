@@ -104,7 +104,7 @@ pub(super) async fn limit_all_tails(catalog: &Catalog) {
     if total_bytes <= budget_bytes || !catalog.shared.works_in_background() {
         return;
     }
-    // The largest whose flush is not pending, so that one failing flush does not stand for all.
+    // A tail whose flush is pending is passed over. Otherwise one failing flush would keep all other tails from being flushed.
     let unrequested = (catalog.open_namespaces().into_iter())
         .filter(|namespace| !namespace.flusher.is_requested.load(Ordering::Acquire));
     if let Some(largest) = unrequested.max_by_key(|namespace| namespace.view().tail.memory_bytes) {

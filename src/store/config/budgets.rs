@@ -1,7 +1,7 @@
 //! The division of the memory limit. A budget whose setting is 0 gets a share of the limit.
 //!
-//! The shares of background work add up to what a server can hold at once, since none of that work is ever refused. The caches and
-//! the budgets of requests overlap with them: see `runtime/memory_limit.rs`.
+//! The shares add up to more than the limit, so `runtime/memory_limit.rs` watches the real use. Flushes, merges and index builds do not
+//! wait for room: only their shares bound them.
 
 use serde::Serialize;
 
