@@ -23,10 +23,12 @@ use crate::error::{Error, Result};
 /// Input size up to which running inline is faster than a round trip to another thread.
 const INLINE_BYTES_MAX: u64 = 64 << 10;
 
-/// The CPU time after which the further jobs of a query go to the lane of long queries, microseconds.
+/// The CPU times after which the further jobs of a query go to the lanes of medium and of long queries, microseconds. A search of
+/// a busy namespace may be medium, and must not wait for the jobs of exports, which take seconds.
 const SHORT_QUERY_CPU_US: u64 = 10_000;
+const MEDIUM_QUERY_CPU_US: u64 = 250_000;
 
-/// The `nice` value of long queries, writes and flushes.
+/// The `nice` value of medium and long queries, writes and flushes.
 const REQUEST_NICENESS: i32 = 5;
 /// The `nice` value of merges and index builds.
 const BACKGROUND_NICENESS: i32 = 10;
@@ -48,6 +50,7 @@ enum JobLength {
 pub struct ComputePool {
     /// `None` if jobs run on the calling task.
     queries: Option<Lane>,
+    medium_queries: Option<Lane>,
     long_queries: Option<Lane>,
     writes: Option<Lane>,
     flushes: Option<Lane>,
@@ -69,7 +72,7 @@ impl ComputePool {
         })
     }
 
-    /// Adds the lanes of lower priority. Long queries and writes each get as many threads as the first lane has. Flushes and
+    /// Adds the lanes of lower priority. Medium queries, long queries and writes each get as many threads as the first lane has. Flushes and
     /// background jobs each get `n_threads`; 0 means half the cores, at least one. Errors: `Internal` if a thread cannot start.
     pub fn with_background(mut self, n_threads: usize) -> Result<Self> {
         let n_threads = match n_threads {
@@ -77,6 +80,7 @@ impl ComputePool {
             n => n,
         };
         let priority = Priority::Nice(REQUEST_NICENESS);
+        self.medium_queries = Some(Lane::start("medium", self.n_threads(), priority)?);
         self.long_queries = Some(Lane::start("long", self.n_threads(), priority)?);
         self.writes = Some(Lane::start("write", self.n_threads(), priority)?);
         self.flushes = Some(Lane::start("flush", n_threads, priority)?);
@@ -90,6 +94,7 @@ impl ComputePool {
     pub fn with_spares(mut self) -> Result<Self> {
         for (lane, fair_lane) in [
             (&mut self.queries, FairLane::Queries),
+            (&mut self.medium_queries, FairLane::MediumQueries),
             (&mut self.long_queries, FairLane::LongQueries),
             (&mut self.writes, FairLane::Writes),
         ] {
@@ -122,6 +127,7 @@ impl ComputePool {
     pub fn inline() -> Self {
         Self {
             queries: None,
+            medium_queries: None,
             long_queries: None,
             writes: None,
             flushes: None,
@@ -199,19 +205,29 @@ impl ComputePool {
             tokio::task::yield_now().await;
             return catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic));
         };
-        let (mut lane, mut cpu_limit_us) = match self.lower_lane(length) {
-            Some(lane) => (lane, u64::MAX),
-            None if self.long_queries.is_some() => (first_lane, SHORT_QUERY_CPU_US),
-            None => (first_lane, u64::MAX),
-        };
         let mut work = work;
-        loop {
-            match lane.run(work, cpu_limit_us).await? {
-                JobOutcome::Done(output) => return Ok(output),
-                JobOutcome::OverLimit(returned_work) => work = returned_work,
+        let mut last_lane = first_lane;
+        if let Some(lane) = self.lower_lane(length) {
+            last_lane = lane;
+        } else if let (Some(medium_lane), Some(long_lane)) =
+            (&self.medium_queries, &self.long_queries)
+        {
+            last_lane = long_lane;
+            for (lane, cpu_limit_us) in [
+                (first_lane, SHORT_QUERY_CPU_US),
+                (medium_lane, MEDIUM_QUERY_CPU_US),
+            ] {
+                match lane.run(work, cpu_limit_us).await? {
+                    JobOutcome::Done(output) => return Ok(output),
+                    JobOutcome::OverLimit(returned_work) => work = returned_work,
+                }
             }
-            lane = self.long_queries.as_ref().unwrap_or(first_lane);
-            cpu_limit_us = u64::MAX;
+        }
+        match last_lane.run(work, u64::MAX).await? {
+            JobOutcome::Done(output) => Ok(output),
+            JobOutcome::OverLimit(_) => {
+                Err(Error::internal("a lane without a limit refused a job"))
+            }
         }
     }
 

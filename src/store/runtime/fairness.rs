@@ -34,13 +34,14 @@ struct ShareState {
     /// CPU time since the last review.
     used_us: AtomicU64,
     is_demoted: AtomicBool,
-    seats: [Seat; 3],
+    seats: [Seat; 4],
 }
 
 /// The lanes of the compute pool in which one tenant cannot shut out another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FairLane {
     Queries,
+    MediumQueries,
     LongQueries,
     Writes,
 }

@@ -93,6 +93,12 @@ impl Lane {
     pub(super) async fn run(&self, work: ErasedWork, cpu_limit_us: u64) -> Result<JobOutcome> {
         let share = CpuShare::current();
         let times = RequestTimes::current();
+        let is_over_limit = move |times: Option<&RequestTimes>| {
+            times.map_or(0, RequestTimes::cpu_us) > cpu_limit_us
+        };
+        if is_over_limit(times.as_ref()) {
+            return Ok(JobOutcome::OverLimit(work));
+        }
         let wait = times.clone().map(|times| times.begin(Wait::Cpu));
         let tenant = self.default_tenant.as_ref().map(|default| Tenant {
             share: share.as_ref().unwrap_or(&default.share).clone(),
@@ -107,7 +113,7 @@ impl Lane {
             if sender.is_closed() {
                 return;
             }
-            let outcome = if times.as_ref().map_or(0, RequestTimes::cpu_us) > cpu_limit_us {
+            let outcome = if is_over_limit(times.as_ref()) {
                 Ok(JobOutcome::OverLimit(work))
             } else {
                 run_charged(work, cancellation, share, times).map(JobOutcome::Done)

@@ -268,7 +268,7 @@ async fn endless_writes_and_long_queries_of_one_tenant_do_not_delay_those_of_ano
 
 #[cfg(unix)]
 #[tokio::test]
-async fn queued_jobs_of_a_query_leave_the_first_lane_once_it_has_computed_for_long() {
+async fn queued_jobs_of_a_query_move_to_later_lanes_as_it_computes_for_longer() {
     let pool = pool(1).with_background(1).expect("threads start");
     let job = |cpu_us: u64| {
         move || {
@@ -278,10 +278,15 @@ async fn queued_jobs_of_a_query_leave_the_first_lane_once_it_has_computed_for_lo
         }
     };
     let times = RequestTimes::new(Arc::new(ManualClock::default()));
-    let jobs = pool.run_many(vec![job(0), job(SHORT_QUERY_CPU_US + 1), job(0)]);
+    let jobs = pool.run_many(vec![
+        job(0),
+        job(SHORT_QUERY_CPU_US + 1),
+        job(MEDIUM_QUERY_CPU_US),
+        job(0),
+    ]);
     let names = RequestTimes::scope(Some(times), jobs).await;
     assert_eq!(
         names.expect("no panic"),
-        ["compute-0", "compute-0", "long-0"]
+        ["compute-0", "compute-0", "medium-0", "long-0"]
     );
 }
