@@ -212,6 +212,7 @@ pub(super) async fn rows(
     query: &Arc<BoundQuery>,
     winners: Winners,
 ) -> Result<Vec<Row>> {
+    let mut memory = None;
     let (winners, fetched_rows) = match winners {
         Winners::Fetched(winners, fetched_rows) => (page(query, winners), fetched_rows),
         Winners::Ranked(winners) => {
@@ -229,7 +230,7 @@ pub(super) async fn rows(
             let fetched_rows = if attrs.is_empty() && !with_id {
                 FetchedRows::default()
             } else {
-                let _work = Box::pin(reserve_memory(source, &rows)).await?;
+                memory = Box::pin(reserve_memory(source, &rows)).await?;
                 from_segments(source, rows, &attrs, with_id).await?
             };
             (winners, fetched_rows)
@@ -238,7 +239,10 @@ pub(super) async fn rows(
     let (source, query) = (source.clone(), Arc::clone(query));
     let compute = Arc::clone(&source.compute);
     let bytes = input_bytes(&source, &query, &winners, &fetched_rows)?;
-    let work = move || build_rows(&source, &query, &winners, &fetched_rows);
+    let work = move || {
+        let _memory = memory;
+        build_rows(&source, &query, &winners, &fetched_rows)
+    };
     compute.run_sized(bytes, work).await?
 }
 
@@ -256,7 +260,7 @@ pub(super) fn is_small(source: &Source, segment_numbers: impl Iterator<Item = us
     average_bytes(source, segment_numbers) < RESERVED_BYTES_MIN
 }
 
-/// Reserves memory for the result documents.
+/// Reserves memory for the result documents, which exist twice while columns become rows.
 async fn reserve_memory(
     source: &Source,
     rows: &BTreeMap<usize, Vec<u32>>,
@@ -268,7 +272,9 @@ async fn reserve_memory(
     if bytes < RESERVED_BYTES_MIN {
         Ok(None)
     } else {
-        Ok(Some(source.cache.reserve_work(bytes).await?))
+        Ok(Some(
+            source.cache.reserve_result(bytes.saturating_mul(2)).await?,
+        ))
     }
 }
 

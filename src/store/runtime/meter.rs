@@ -35,6 +35,15 @@ impl Meter {
         }
     }
 
+    /// Creates a meter without a cap that starts with a reservation.
+    pub fn with_reserved(budget: MemoryBudget, permit: Option<Permit>) -> Self {
+        Self {
+            reserved_bytes: Cell::new(permit.as_ref().map_or(0, Permit::bytes)),
+            permits: RefCell::new(Vec::from_iter(permit)),
+            ..Self::new(budget, 0, u64::MAX)
+        }
+    }
+
     /// Counts `bytes` that are about to be allocated.
     ///
     /// Errors: `TooLarge` above the request's limit or the whole budget, `Unavailable` if the budget is exhausted.
@@ -74,6 +83,17 @@ impl Meter {
         self.charged_bytes.get()
     }
 
+    /// Like `into_permits`, but releases the memory that is not charged.
+    pub fn into_charged_permits(self) -> Vec<Permit> {
+        let mut left_bytes = self.charged();
+        let mut permits = self.into_permits();
+        for permit in &mut permits {
+            permit.keep(left_bytes.min(permit.bytes()));
+            left_bytes -= permit.bytes();
+        }
+        permits
+    }
+
     /// Returns the permits, which keep the memory reserved until dropped.
     pub fn into_permits(self) -> Vec<Permit> {
         self.permits.into_inner()
@@ -89,15 +109,24 @@ pub struct MeteredBuffer<'a> {
 }
 
 impl<'a> MeteredBuffer<'a> {
-    /// Returns what `write` writes. Errors: those of the meter; otherwise those of `write`.
-    pub fn fill(meter: &'a Meter, write: impl FnOnce(&mut Self) -> Result<()>) -> Result<Vec<u8>> {
+    /// Returns what `write` writes, starting with room for `expected_bytes`. Errors: those of the meter; otherwise those of `write`.
+    pub fn fill(
+        meter: &'a Meter,
+        expected_bytes: u64,
+        write: impl FnOnce(&mut Self) -> Result<()>,
+    ) -> Result<Vec<u8>> {
+        meter.charge(expected_bytes)?;
         let mut buffer = Self {
-            bytes: Vec::new(),
+            bytes: Vec::with_capacity(expected_bytes as usize),
             meter,
             refusal: None,
         };
         let outcome = write(&mut buffer);
-        buffer.refusal.map_or(outcome, Err).map(|()| buffer.bytes)
+        buffer.refusal.map_or(outcome, Err)?;
+        let mut bytes = buffer.bytes;
+        meter.refund((bytes.capacity() - bytes.len()) as u64);
+        bytes.shrink_to_fit();
+        Ok(bytes)
     }
 
     #[cold]
@@ -153,6 +182,22 @@ mod tests {
         assert_eq!(budget.free_bytes(), 5 * MIB);
         drop(permits);
         assert_eq!(budget.free_bytes(), 8 * MIB);
+    }
+
+    #[test]
+    fn buffer_keeps_only_its_real_size_whatever_size_was_expected() {
+        for real_mib in [1, 4, 6] {
+            let budget = MemoryBudget::new("bodies", 8 * MIB, 1);
+            let permit = budget.try_reserve(4 * MIB, 0).expect("fits");
+            let meter = Meter::with_reserved(budget.clone(), Some(permit));
+            let text = vec![7; (real_mib * MIB) as usize];
+            let write = |buffer: &mut MeteredBuffer<'_>| {
+                io::Write::write_all(buffer, &text).map_err(|_| Error::internal("refused"))
+            };
+            assert!(MeteredBuffer::fill(&meter, 4 * MIB, write).expect("fits") == text);
+            let _permits = meter.into_charged_permits();
+            assert_eq!(budget.free_bytes(), (8 - real_mib) * MIB);
+        }
     }
 
     #[test]

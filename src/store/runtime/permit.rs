@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::clock::within_ms;
+use super::clock::{sleep_ms, within_ms};
 use super::memory_limit::{self, Claim, LARGE_BYTES_MIN};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::lock::Mutex;
@@ -15,6 +15,9 @@ const UNIT_BYTES: u64 = 4 << 10;
 
 /// Retry delay suggested to rejected callers, milliseconds.
 const RETRY_AFTER_MS: u64 = 1_000;
+
+/// The time between two attempts of a reservation that lets others pass, milliseconds.
+const ATTEMPT_PAUSE_MS: u64 = 10;
 
 /// A byte budget, shared by clones. Reservations are served in FIFO order, so small ones cannot starve a large one. A large
 /// one also needs room under the [limit of the process](super::memory_limit).
@@ -46,7 +49,7 @@ pub struct Permit {
     bytes: u64,
     units: OwnedSemaphorePermit,
     shares: Vec<OwnedSemaphorePermit>,
-    _claim: Option<Arc<Claim>>,
+    claim: Option<Arc<Claim>>,
 }
 
 /// A reservation that grows and shrinks with a buffer. Never waits, because it is resized on compute threads.
@@ -83,13 +86,8 @@ impl Lease {
             for (share, extra_permit) in permit.shares.iter_mut().zip(extra_permit.shares) {
                 share.merge(extra_permit);
             }
-        } else {
-            let spare_units = ((held_bytes - bytes) / UNIT_BYTES) as usize;
-            for units in permit.shares.iter_mut().chain([&mut permit.units]) {
-                drop(units.split(spare_units));
-            }
         }
-        permit.bytes = bytes;
+        permit.keep(bytes);
         Ok(())
     }
 
@@ -103,6 +101,16 @@ impl Permit {
     /// The requested size, bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Releases all but `bytes`, which must be reserved and are in use by now.
+    pub(super) fn keep(&mut self, bytes: u64) {
+        let spare_units = self.units.num_permits() - bytes.div_ceil(UNIT_BYTES) as usize;
+        for units in self.shares.iter_mut().chain([&mut self.units]) {
+            drop(units.split(spare_units));
+        }
+        self.bytes = bytes;
+        self.claim = None;
     }
 }
 
@@ -180,21 +188,43 @@ impl MemoryBudget {
                 bytes,
                 units,
                 shares,
-                _claim: None,
+                claim: None,
             })
         };
         match within_ms(self.wait_ms, acquire).await {
-            Some(Ok(permit)) if bytes < self.large_bytes => Ok(permit),
-            Some(Ok(permit)) => Ok(Permit {
-                _claim: Box::pin(memory_limit::claim(bytes, self.wait_ms)).await?,
-                ..permit
-            }),
+            Some(Ok(permit)) => self.with_room(permit).await,
             Some(Err(_)) => Err(Error::internal(format!(
                 "the memory for {} is closed",
                 self.purpose
             ))),
             None => Err(self.exhausted_error(bytes, self.wait_ms)),
         }
+    }
+
+    /// Like `reserve`, but lets later reservations pass while it waits. In the queue, a generous estimate would hold up every small
+    /// request.
+    pub async fn reserve_last(&self, bytes: u64) -> Result<Permit> {
+        let acquire = async {
+            loop {
+                match self.try_take(bytes, 0) {
+                    Err(error) if error.kind() == ErrorKind::Unavailable => {
+                        sleep_ms(ATTEMPT_PAUSE_MS).await
+                    }
+                    outcome => return outcome,
+                }
+            }
+        };
+        let permit = within_ms(self.wait_ms, acquire).await;
+        let permit = permit.ok_or_else(|| self.exhausted_error(bytes, self.wait_ms))??;
+        self.with_room(permit).await
+    }
+
+    /// Waits for room under the limit of the process, if the reservation is large.
+    async fn with_room(&self, mut permit: Permit) -> Result<Permit> {
+        if permit.bytes >= self.large_bytes {
+            permit.claim = Box::pin(memory_limit::claim(permit.bytes, self.wait_ms)).await?;
+        }
+        Ok(permit)
     }
 
     /// Like `reserve`, but clamps `bytes` to the whole budget, so that an estimate is never rejected as too large.
@@ -206,6 +236,19 @@ impl MemoryBudget {
     ///
     /// Errors: `TooLarge` if their sum exceeds the whole budget, `Unavailable` with a retry delay if it is exhausted.
     pub fn try_reserve(&self, bytes: u64, held_bytes: u64) -> Result<Permit> {
+        let mut permit = self.try_take(bytes, held_bytes)?;
+        if bytes + held_bytes >= self.large_bytes {
+            let claim = memory_limit::try_claim(bytes)?;
+            // A holder that grows allocates each step at once.
+            if held_bytes == 0 {
+                permit.claim = claim;
+            }
+        }
+        Ok(permit)
+    }
+
+    /// Takes `bytes` from the budget alone. Errors: as `try_reserve`.
+    fn try_take(&self, bytes: u64, held_bytes: u64) -> Result<Permit> {
         let needed_bytes = bytes.saturating_add(held_bytes);
         if needed_bytes.div_ceil(UNIT_BYTES) > u64::from(self.total_units) {
             return Err(self.too_large_error(needed_bytes));
@@ -215,15 +258,9 @@ impl MemoryBudget {
             let permit = Arc::clone(semaphore).try_acquire_many_owned(units);
             permit.map_err(|_| self.exhausted_error(bytes, 0))
         };
-        let claim = if needed_bytes < self.large_bytes {
-            None
-        } else {
-            memory_limit::try_claim(bytes)?
-        };
         Ok(Permit {
             bytes,
-            // A holder that grows allocates each step at once.
-            _claim: if held_bytes == 0 { claim } else { None },
+            claim: None,
             shares: self.shares.iter().map(acquire).collect::<Result<_>>()?,
             units: acquire(&self.units)?,
         })
@@ -302,6 +339,17 @@ mod tests {
         assert!(futures::poll!(reservation.as_mut()).is_pending());
         drop(held_permit);
         assert_eq!(reservation.await.expect("came free").bytes(), 1);
+    }
+
+    #[tokio::test]
+    async fn small_reservations_pass_one_that_waits_for_the_last_place() {
+        let budget = MemoryBudget::new("bodies", 16 << 10, NEVER_MS);
+        let held_permit = budget.reserve(8 << 10).await.expect("fits");
+        let mut reservation = Box::pin(budget.reserve_last(12 << 10));
+        assert!(futures::poll!(reservation.as_mut()).is_pending());
+        assert!(budget.try_reserve(1, 0).is_ok());
+        drop(held_permit);
+        assert_eq!(reservation.await.expect("came free").bytes(), 12 << 10);
     }
 
     #[tokio::test]

@@ -15,7 +15,7 @@ use crate::runtime::meter::MeteredBuffer;
 
 /// Writes a line for each document. Errors: `InvalidRequest`; those of the meter.
 pub(super) fn json_lines(documents: Vec<Document>, meter: &Meter) -> Result<Vec<u8>> {
-    MeteredBuffer::fill(meter, |text| {
+    MeteredBuffer::fill(meter, 0, |text| {
         for document in documents {
             serde_json::to_writer(&mut *text, &ObjectText(&fields(document)?))
                 .and_then(|()| text.write_all(b"\n").map_err(serde_json::Error::io))

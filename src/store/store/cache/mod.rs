@@ -345,6 +345,12 @@ impl BlockCache {
         self.0.work.reserve_clamped(bytes).await
     }
 
+    /// Like [`Self::reserve_work`], for a result. Leaves half of the budget to the scans of other queries.
+    pub async fn reserve_result(&self, bytes: u64) -> Result<Permit> {
+        self.reserve_work(bytes.min(self.0.work.total_bytes() / 2))
+            .await
+    }
+
     /// Capacity of the disk tier, or of memory if there is no disk, bytes.
     pub fn room_bytes(&self) -> u64 {
         self.0
