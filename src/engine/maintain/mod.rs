@@ -60,7 +60,7 @@ pub(crate) use self::truncate::{
     clean_log, delete_blocks_below, erase_slots_below, finish_log_cleanup, log_grace_ms,
 };
 pub(crate) use self::upload::{
-    describe_segment, seal_tail, store_bitmap, store_deletions, upload_segment,
+    SEAL_MEMORY_FACTOR, describe_segment, seal_tail, store_bitmap, store_deletions, upload_segment,
 };
 pub(crate) use self::vector_index::{
     advance_unpublished, index_unpublished, run_task, run_task_for_peer,

@@ -12,10 +12,13 @@ use crate::format::segment::{self as codec, SealedSegment};
 use crate::format::{deletions, path};
 use crate::lsm::{BitmapLocation, DeletionUpdate, Deletions, Segment, SegmentId};
 use crate::namespace::{Namespace, SegmentDeletes, View};
-use crate::runtime::{FailPoint, failpoint};
+use crate::runtime::{FailPoint, JobClaim, failpoint};
 use crate::segment::TwoThreadExecutor;
 use crate::store::{Ownership, create_once};
 use crate::types::{NamespaceId, ObjectRef, WalSeq};
+
+/// The memory that sealing takes beside the rows, as a multiple of them: a sorted copy, and the files.
+pub(crate) const SEAL_MEMORY_FACTOR: u64 = 2;
 
 /// Seals the rows of a view's tail. Returns `None` if it has no live rows.
 pub(crate) async fn seal_tail(
@@ -27,6 +30,7 @@ pub(crate) async fn seal_tail(
     let format_level = namespace.shared.options.format_level;
     let view = Arc::clone(view);
     let work = move || {
+        let _memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * view.tail.memory_bytes);
         let rows = view.tail.visible()?;
         let n_rows: usize = rows.iter().map(|batch| batch.num_rows()).sum();
         match n_rows {

@@ -1,7 +1,6 @@
 //! The division of the memory limit. A budget whose setting is 0 gets a share of the limit.
 //!
-//! The shares add up to more than the limit, so `runtime/memory_limit.rs` watches the real use. Flushes, merges and index builds do not
-//! wait for room: only their shares bound them.
+//! The shares add up to more than the limit, so `runtime/memory_limit.rs` watches the real use.
 
 use serde::Serialize;
 
@@ -95,6 +94,23 @@ impl Budgets {
             ),
         }
     }
+
+    /// The settings with which one background job may take over half of the limit.
+    pub fn oversized_settings(&self) -> Vec<&'static str> {
+        let jobs = [
+            ("tail.max_size", self.tail_max_bytes.saturating_mul(3)),
+            (
+                "compaction.target_size",
+                self.segment_bytes.saturating_mul(3),
+            ),
+            ("vector_index.build_memory", self.index_build_bytes),
+            ("bulk.memory", self.bulk_bytes),
+        ];
+        let oversized = jobs
+            .into_iter()
+            .filter(|(_, bytes)| *bytes > self.limit_bytes / 2);
+        oversized.map(|(setting, _)| setting).collect()
+    }
 }
 
 #[cfg(test)]
@@ -129,6 +145,21 @@ mod tests {
             ..small_machine
         };
         assert_eq!(Budgets::new(&settings, 64 << 30), expected);
+    }
+
+    #[test]
+    fn only_a_budget_that_is_set_can_be_too_large_for_the_limit() {
+        let mut settings = Settings::default();
+        for limit_bytes in [256 * MIB, 1 << 30, 4 << 30, 1 << 40] {
+            assert!(
+                Budgets::new(&settings, limit_bytes)
+                    .oversized_settings()
+                    .is_empty()
+            );
+        }
+        settings.compaction.target_bytes = 256 * MIB;
+        let oversized = Budgets::new(&settings, 1 << 30).oversized_settings();
+        assert_eq!(oversized, ["compaction.target_size"]);
     }
 
     #[test]

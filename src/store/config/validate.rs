@@ -359,7 +359,8 @@ fn check_memory(memory: &MemorySettings, problems: &mut Vec<String>) {
     let min = limits::MEMORY_LIMIT_BYTES_MIN;
     if (1..min).contains(&memory.limit_bytes) {
         problems.push(format!(
-            "`memory.limit_bytes` is too small: expected 0 or at least {min}, found {}",
+            "`memory.limit` is too small: expected `0B` or at least `{}MiB`, found {} bytes",
+            min >> 20,
             memory.limit_bytes
         ));
     }

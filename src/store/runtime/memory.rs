@@ -14,7 +14,7 @@ pub fn memory_bytes() -> u64 {
     static BYTES: OnceLock<u64> = OnceLock::new();
     *BYTES.get_or_init(|| {
         let (bytes, source) = detect(Path::new("/"), allocator::physical_bytes());
-        tracing::info!(bytes, source, "memory size for default settings");
+        tracing::debug!(bytes, source, "available memory");
         bytes
     })
 }

@@ -2,6 +2,7 @@
 //!
 //! The budgets bound each kind of work, and together exceed the limit. So the real use decides, in three steps: the cache shrinks, then
 //! large reservations of every budget wait or fail, and at last large computations of requests are ended. `policy.rs` has the thresholds.
+//! Background jobs cannot fail for lack of room, so they claim their memory ahead, and requests leave it free.
 //!
 //! Memory belongs to the process, so there is one limit. A program that embeds the engine has none, since most of its memory is its own.
 
@@ -23,8 +24,12 @@ use crate::types::lock::Mutex;
 
 /// Smaller reservations are never held up, so that small requests go on and free what they hold.
 pub(super) const LARGE_BYTES_MIN: u64 = 1 << 20;
-/// The time after which a reservation is taken to show in the resident memory, milliseconds.
-const CLAIM_MS: u64 = 500;
+/// The time after which a reservation is taken to show in the resident memory, milliseconds. Allows for a wait for the CPU.
+const CLAIM_MS: u64 = 5_000;
+/// The longest wait of a background job for room, milliseconds. The job then starts anyway, since writes depend on its progress.
+const JOB_WAIT_MS: u64 = 30_000;
+/// The least time between two purges of the allocator, milliseconds. Purged memory costs page faults when it is used again.
+const PURGE_PAUSE_MS: u64 = 50;
 /// The time between two attempts of a waiting reservation, milliseconds.
 const RETRY_MS: u64 = 20;
 /// The time after a change of the cache's size in which the cache does not grow, milliseconds.
@@ -47,11 +52,54 @@ pub(super) struct Claim {
     since_ms: u64,
 }
 
+/// The memory that a background job may take, until this is dropped.
+#[derive(Debug)]
+#[must_use = "the memory is no longer kept free when the claim is dropped"]
+pub struct JobClaim {
+    bytes: u64,
+}
+
+impl JobClaim {
+    /// Keeps memory free for a job that must not wait, such as a flush.
+    pub fn at_once(bytes: u64) -> Self {
+        let Some((limit, watcher)) = PROCESS_LIMIT.get() else {
+            return Self { bytes: 0 };
+        };
+        limit.job_bytes.fetch_add(bytes, Ordering::Relaxed);
+        watcher.unpark();
+        Self { bytes }
+    }
+
+    /// Keeps new requests from the memory, and waits for running work to give it up. Cancel safe.
+    pub async fn wait_for(bytes: u64) -> Self {
+        let claim = Self::at_once(bytes);
+        if let Some((limit, _)) = PROCESS_LIMIT.get()
+            && bytes >= LARGE_BYTES_MIN
+        {
+            let deadline_ms = limit.clock.monotonic_ms() + JOB_WAIT_MS;
+            while !limit.usage().has_room() && limit.clock.monotonic_ms() < deadline_ms {
+                sleep_ms(RETRY_MS).await;
+            }
+        }
+        claim
+    }
+}
+
+impl Drop for JobClaim {
+    fn drop(&mut self) {
+        if let Some((limit, _)) = PROCESS_LIMIT.get() {
+            limit.job_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
+    }
+}
+
 struct MemoryLimit {
     limit_bytes: u64,
     clock: Arc<dyn Clock>,
     metrics: MemoryMetrics,
     claims: Mutex<Vec<Weak<Claim>>>,
+    /// The sum of the claims of background jobs.
+    job_bytes: AtomicU64,
     /// The cache's shrinkable memory at the last look.
     cache_bytes: AtomicU64,
 }
@@ -64,7 +112,16 @@ pub fn enforce(
     clock: Arc<dyn Clock>,
     metrics: MemoryMetrics,
 ) -> Result<()> {
-    metrics.limit_bytes.set(budgets.limit_bytes as i64);
+    metrics
+        .limit_bytes
+        .set(i64::try_from(budgets.limit_bytes).unwrap_or(i64::MAX));
+    tracing::info!(bytes = budgets.limit_bytes, "memory limit");
+    for setting in budgets.oversized_settings() {
+        tracing::warn!(
+            setting,
+            "background work may pass the memory limit: set this budget to `0B`, or raise `memory.limit`"
+        );
+    }
     allowance::set_max_bytes(budgets.body_bytes.max(policy::ALLOWANCE_BYTES_MIN));
     if memory::resident_bytes().is_none() {
         return Ok(());
@@ -80,6 +137,7 @@ pub fn enforce(
         clock,
         metrics,
         claims: Mutex::default(),
+        job_bytes: AtomicU64::new(0),
         cache_bytes: AtomicU64::new(0),
     };
     PROCESS_LIMIT
@@ -93,7 +151,7 @@ pub(super) fn try_claim(bytes: u64) -> Result<Option<Arc<Claim>>> {
         return Ok(None);
     };
     let claim = limit.try_claim(bytes, watcher);
-    claim.map(Some).ok_or_else(|| limit.refusal(bytes))
+    claim.map(Some).ok_or_else(|| limit.refusal())
 }
 
 /// Like `try_claim`, but waits up to `wait_ms` for room. Cancel safe.
@@ -108,7 +166,7 @@ pub(super) async fn claim(bytes: u64, wait_ms: u64) -> Result<Option<Arc<Claim>>
             return Ok(Some(claim));
         }
         if limit.clock.monotonic_ms() >= deadline_ms {
-            return Err(limit.refusal(bytes));
+            return Err(limit.refusal());
         }
         if !std::mem::replace(&mut is_counted, true) {
             limit.metrics.waits_total.inc();
@@ -119,8 +177,13 @@ pub(super) async fn claim(bytes: u64, wait_ms: u64) -> Result<Option<Arc<Claim>>
 }
 
 impl MemoryLimit {
-    /// Measures the process, and forgets the claims that have ended.
-    fn usage(&self, claims: &mut Vec<Weak<Claim>>) -> Usage {
+    fn usage(&self) -> Usage {
+        let resident_bytes = memory::resident_bytes().unwrap_or_default();
+        self.usage_with(resident_bytes, &mut self.claims.lock())
+    }
+
+    /// Also forgets the claims that have ended.
+    fn usage_with(&self, resident_bytes: u64, claims: &mut Vec<Weak<Claim>>) -> Usage {
         let now_ms = self.clock.monotonic_ms();
         let mut claimed_bytes = 0;
         claims.retain(|claim| match claim.upgrade() {
@@ -132,15 +195,17 @@ impl MemoryLimit {
         });
         Usage {
             limit_bytes: self.limit_bytes,
-            resident_bytes: memory::resident_bytes().unwrap_or_default(),
+            resident_bytes,
             claimed_bytes,
+            job_bytes: self.job_bytes.load(Ordering::Relaxed),
             cache_bytes: self.cache_bytes.load(Ordering::Relaxed),
         }
     }
 
     fn try_claim(&self, bytes: u64, watcher: &Thread) -> Option<Arc<Claim>> {
+        let resident_bytes = memory::resident_bytes().unwrap_or_default();
         let mut claims = self.claims.lock();
-        let mut usage = self.usage(&mut claims);
+        let mut usage = self.usage_with(resident_bytes, &mut claims);
         let bytes = usage.counted_bytes(bytes);
         usage.claimed_bytes += bytes;
         if usage.excess_bytes() > 0 {
@@ -157,10 +222,10 @@ impl MemoryLimit {
         Some(claim)
     }
 
-    fn refusal(&self, bytes: u64) -> Error {
+    fn refusal(&self) -> Error {
         self.metrics.refusals_total.inc();
         let message = format!(
-            "the server is near its memory limit of {} bytes, and has no room for {bytes} more: try again, or raise `memory.limit`",
+            "the server is near its memory limit of {} bytes, and has no room for a large request: try again, or raise `memory.limit`",
             self.limit_bytes
         );
         Error::unavailable(message).with_retry_after_ms(1_000)
@@ -169,20 +234,23 @@ impl MemoryLimit {
     fn measure(&self, cache: &dyn ShrinkableCache) -> Usage {
         self.cache_bytes
             .store(cache.shrinkable_bytes(), Ordering::Relaxed);
-        self.usage(&mut self.claims.lock())
+        self.usage()
     }
 
     fn watch(&self, cache: &Weak<dyn ShrinkableCache>) {
         let mut ceiling_bytes = u64::MAX;
         let mut changed_ms = 0;
+        let mut purged_ms = 0;
         while let Some(cache) = cache.upgrade() {
             let mut usage = self.measure(&*cache);
-            if usage.excess_bytes() > 0 {
+            let now_ms = self.clock.monotonic_ms();
+            let may_purge = now_ms >= purged_ms + PURGE_PAUSE_MS || usage.is_short();
+            if usage.excess_bytes() > 0 && may_purge {
                 // Freed memory is cheaper to give up than the cache.
                 allocator::purge();
+                purged_ms = now_ms;
                 usage = self.measure(&*cache);
             }
-            let now_ms = self.clock.monotonic_ms();
             let new_ceiling_bytes =
                 usage.cache_ceiling(ceiling_bytes, now_ms >= changed_ms + GROWTH_PAUSE_MS);
             if new_ceiling_bytes != ceiling_bytes {

@@ -30,6 +30,7 @@ pub use compute::ComputePool;
 pub use event_loops::EventLoops;
 pub use failpoint::FailPoint;
 pub use fairness::{CpuShare, Fairness};
+pub use memory_limit::JobClaim;
 pub use meter::Meter;
 pub use permit::{Lease, MemoryBudget, Permit};
 pub use request_times::{RequestTimes, Wait};

@@ -17,11 +17,11 @@ use crate::maintain::clusters::clusters_to_share;
 use crate::maintain::collect::consider_collection;
 use crate::maintain::manifests::put_manifest;
 use crate::maintain::truncate::clean_log;
-use crate::maintain::upload::upload_segment;
+use crate::maintain::upload::{SEAL_MEMORY_FACTOR, upload_segment};
 use crate::maintain::vector_index::MovedRows;
 use crate::namespace::{Namespace, View, with_segment_context};
-use crate::runtime::FailPoint;
 use crate::runtime::clock::sleep_ms;
+use crate::runtime::{FailPoint, JobClaim};
 use crate::segment::{SegmentReader, TwoThreadExecutor};
 use crate::store::cache::{Purpose, ScanShare};
 use crate::types::{AttrId, WalSeq};
@@ -171,19 +171,36 @@ async fn build_output(
     let schema = namespace.shared.options.stored_schema(&view.schema);
     let attributes = schema.attributes.values();
     let attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
+    let taken_rows = output_plan.taken(inputs.len());
+    let taken_bytes = |(input, rows): (&InputSegment, &Vec<u32>)| {
+        input.segment.logical_bytes / input.segment.rows.max(1) * rows.len() as u64
+    };
+    let row_bytes: u64 = inputs.iter().zip(&taken_rows).map(taken_bytes).sum();
+    let seal_memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * row_bytes);
+    let row_memory = tokio::select! {
+        biased;
+        claim = JobClaim::wait_for(row_bytes) => claim,
+        () = namespace.shared.shutdown.triggered() => {
+            return Err(discarded_error(namespace, "the server is shutting down"));
+        }
+    };
     let mut batches = Vec::new();
-    for (input, input_rows) in inputs.iter().zip(output_plan.taken(inputs.len())) {
+    for (input, input_rows) in inputs.iter().zip(taken_rows) {
         if input_rows.is_empty() {
             continue;
         }
         let input_batches = read_batches(&input.reader, &attrs, input_rows.into()).await;
         batches.extend(input_batches.map_err(|error| with_segment_context(error, &input.segment))?);
     }
+    // The rows are resident now.
+    drop(row_memory);
     let rows = output_plan.rows();
     let shared = clusters_to_share(namespace, view, rows).await;
     let format_level = namespace.shared.options.format_level;
-    let seal =
-        move || codec::seal_at_level(&batches, &schema, &shared, format_level, &TwoThreadExecutor);
+    let seal = move || {
+        let _memory = seal_memory;
+        codec::seal_at_level(&batches, &schema, &shared, format_level, &TwoThreadExecutor)
+    };
     let sealed_segment = namespace.shared.compute.run_background(seal).await??;
     if sealed_segment.rows == rows {
         Ok(sealed_segment)

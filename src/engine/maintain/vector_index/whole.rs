@@ -12,6 +12,7 @@ use crate::format::vector_index::DirectoryWriter;
 use crate::lsm::tree_build::BuildInput;
 use crate::lsm::vector_policy::initial_room;
 use crate::namespace::Namespace;
+use crate::runtime::JobClaim;
 use crate::segment::VectorIndexReader;
 use crate::vector::executor::SerialExecutor;
 use crate::vector::leaves::{BuildOptions, Builder, LeafIndex, Progress};
@@ -48,6 +49,8 @@ pub(super) async fn write_whole(
     files: &mut IndexFiles<'_>,
 ) -> Result<WrittenIndex> {
     let options = build_options(namespace, input, count_vectors(members));
+    let vector_bytes = u64::from(options.rows) * (input.dims * size_of::<f32>()) as u64;
+    let _memory = JobClaim::wait_for(vector_bytes.min(options.memory_bytes as u64)).await;
     let mut build = Build {
         namespace,
         input,

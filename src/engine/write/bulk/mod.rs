@@ -18,9 +18,9 @@ use crate::format::segment::SegmentDraft;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{ApplyOutcome, DeletionUpdate, Entry, State};
-use crate::maintain::{self, ClaimOutcome};
+use crate::maintain::{self, ClaimOutcome, SEAL_MEMORY_FACTOR};
 use crate::namespace::{AppendAttempt, Log, Namespace, SegmentDeletes, View, with_segment_context};
-use crate::runtime::{FailPoint, allocator};
+use crate::runtime::{FailPoint, JobClaim, allocator};
 use crate::segment::{SegmentReader, TwoThreadExecutor};
 use crate::telemetry::Span;
 use crate::types::write::WriteOutcome;
@@ -34,6 +34,7 @@ pub(crate) async fn draft_segment(namespace: &Namespace, run: &Arc<Run>) -> Resu
     let clusters = maintain::clusters_to_share(namespace, &namespace.view(), run.n_rows()).await;
     let run = Arc::clone(run);
     let draft = move || {
+        let _memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * run.bytes());
         allocator::purge();
         SegmentDraft::new(
             &last_rows(&run.batches)?,
@@ -131,7 +132,9 @@ async fn upload_and_commit(
     let claim = view.seq;
     let schema = namespace.shared.options.stored_schema(&view.schema);
     let format_level = namespace.shared.options.format_level;
+    let seal_bytes = SEAL_MEMORY_FACTOR * run.bytes();
     let seal = move || {
+        let _memory = JobClaim::at_once(seal_bytes);
         allocator::purge();
         draft.seal_at_level(&schema, claim.next(), format_level)
     };

@@ -5,8 +5,14 @@
 const SHRINK_SIXTEENTHS: u64 = 12;
 const WAIT_SIXTEENTHS: u64 = 13;
 const SHORTAGE_SIXTEENTHS: u64 = 15;
-/// The cache keeps this fraction of the limit, and changes by no less than half of that. Each change visits all its blocks.
-const CACHE_MIN_DIVISOR: u64 = 32;
+/// The cache keeps this fraction of the limit. Without its vector indexes, queries take the CPU from the work that would free memory.
+const CACHE_MIN_DIVISOR: u64 = 8;
+/// The cache changes by no less than this fraction of the limit, since each change visits all its blocks.
+const CACHE_STEP_DIVISOR: u64 = 64;
+/// Background jobs count only beyond this fraction of the limit: part of their memory is resident, and so counted already.
+const FREE_JOBS_DIVISOR: u64 = 16;
+/// Background jobs count as no more than so many sixteenths, so that budgets which are set too high do not shut requests out.
+const JOBS_MAX_SIXTEENTHS: u64 = 7;
 /// A reservation counts as no more than this fraction of the limit, since many are generous estimates.
 const CLAIM_MAX_DIVISOR: u64 = 4;
 /// The growth of a process that the pauses between two looks allow for.
@@ -23,6 +29,8 @@ pub(super) struct Usage {
     pub(super) resident_bytes: u64,
     /// Recent reservations, which may not be resident yet.
     pub(super) claimed_bytes: u64,
+    /// The most that the running background jobs take.
+    pub(super) job_bytes: u64,
     /// The part of the resident memory that the cache could give up.
     pub(super) cache_bytes: u64,
 }
@@ -33,7 +41,9 @@ impl Usage {
     }
 
     fn expected_bytes(self) -> u64 {
-        self.resident_bytes + self.claimed_bytes
+        let job_bytes = self.job_bytes.min(self.sixteenths(JOBS_MAX_SIXTEENTHS));
+        let free_job_bytes = self.limit_bytes / FREE_JOBS_DIVISOR;
+        self.resident_bytes + self.claimed_bytes + job_bytes.saturating_sub(free_job_bytes)
     }
 
     fn cache_min_bytes(self) -> u64 {
@@ -69,7 +79,7 @@ impl Usage {
 
     /// The next ceiling of the cache; `u64::MAX` for none.
     pub(super) fn cache_ceiling(self, ceiling_bytes: u64, may_grow: bool) -> u64 {
-        let step_bytes = self.cache_min_bytes() / 2;
+        let step_bytes = self.limit_bytes / CACHE_STEP_DIVISOR;
         if self.excess_bytes() > 0 {
             let kept_bytes = self
                 .cache_bytes
@@ -106,6 +116,7 @@ mod tests {
             limit_bytes: 1_024 * MIB,
             resident_bytes: (work_mib + cache_mib) * MIB,
             claimed_bytes: claimed_mib * MIB,
+            job_bytes: 0,
             cache_bytes: cache_mib * MIB,
         }
     }
@@ -116,21 +127,43 @@ mod tests {
         let crowded = usage(200, 500, 256);
         assert_eq!(crowded.cache_ceiling(u64::MAX, true), 312 * MIB);
         assert!(crowded.has_room());
-        let full = usage(790, 32, 20);
-        assert_eq!(full.cache_ceiling(100 * MIB, true), 32 * MIB);
+        let full = usage(690, 128, 20);
+        assert_eq!(full.cache_ceiling(200 * MIB, true), 128 * MIB);
         assert!(!full.has_room() && !full.is_short());
         assert!(usage(930, 32, 0).is_short());
     }
 
     #[test]
+    fn admitted_requests_leave_room_for_all_that_background_jobs_may_still_take() {
+        for job_mib in (0..448).step_by(20) {
+            let with_jobs = |work_mib: &u64| Usage {
+                job_bytes: job_mib * MIB,
+                ..usage(*work_mib, 128, 50)
+            };
+            let admitted = (0..1_024).filter(|work_mib| with_jobs(work_mib).has_room());
+            let peak_mib = admitted.max().expect("an idle server has room") + 128 + 50 + job_mib;
+            assert!((832..=896).contains(&peak_mib), "{job_mib}: {peak_mib}");
+        }
+    }
+
+    #[test]
+    fn job_that_is_larger_than_the_limit_leaves_room_on_an_idle_server() {
+        let idle = Usage {
+            job_bytes: 4_096 * MIB,
+            ..usage(150, 512, 50)
+        };
+        assert!(idle.has_room());
+    }
+
+    #[test]
     fn cache_settles_beside_any_steady_work_and_uses_most_of_the_rest() {
         for work_mib in (60..900).step_by(20) {
-            for first_ceiling in [32 * MIB, u64::MAX] {
+            for first_ceiling in [128 * MIB, u64::MAX] {
                 let filled = |ceiling: u64| usage(work_mib, (ceiling / MIB).min(512), 0);
                 let next = |ceiling: u64| filled(ceiling).cache_ceiling(ceiling, true);
                 let settled = (0..20).fold(first_ceiling, |ceiling, _| next(ceiling));
                 assert_eq!(next(settled), settled, "{work_mib} MiB of work");
-                let room_mib = 768_u64.saturating_sub(work_mib).clamp(32, 512);
+                let room_mib = 768_u64.saturating_sub(work_mib).clamp(128, 512);
                 let cache_mib = (settled / MIB).min(512);
                 assert!(
                     cache_mib <= room_mib && room_mib <= cache_mib + 34,
@@ -142,6 +175,6 @@ mod tests {
 
     #[test]
     fn cache_does_not_grow_right_after_a_change() {
-        assert_eq!(usage(60, 32, 0).cache_ceiling(32 * MIB, false), 32 * MIB);
+        assert_eq!(usage(60, 128, 0).cache_ceiling(128 * MIB, false), 128 * MIB);
     }
 }

@@ -15,6 +15,7 @@ use crate::lsm::tree_build::{BuildInput, NewPartition, Records, TaskOutput, Tree
 use crate::maintain::vector_index::files::IndexFiles;
 use crate::maintain::vector_index::members::{Member, base_reader, check_claim, push_vectors};
 use crate::namespace::Namespace;
+use crate::runtime::JobClaim;
 use crate::types::ObjectRef;
 use crate::vector::leaves::{Assigner, Round, Trainer, TreePlan, encode_partition};
 use crate::vector::rabitq::BLOCK_ROWS;
@@ -30,6 +31,8 @@ const RECORD_FILE_DIVISOR: usize = 4;
 /// Errors: `Corrupted` naming the file; `Unavailable`, also once the claim has ended. Cancel safe: leaves only unreferenced files.
 #[boxed]
 pub(crate) async fn run_task(namespace: &Namespace, task: &TreeTask) -> Result<TaskOutput> {
+    // A tree has too many tasks for each to wait.
+    let _memory = JobClaim::at_once(namespace.shared.options.vector_index.build_bytes);
     let (input, round) = (
         &read_input(namespace, &task.input).await?,
         round_at(task.round)?,
