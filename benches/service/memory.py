@@ -22,7 +22,7 @@ LOADED_ROWS = 20_000
 FIRST_LOADED_ROW = 1_000_000_000
 PAGE_ROWS = 10_000
 HEAD = ["limit MiB", "peak MiB", "rows written", "rows loaded", "pages exported", "exact searches", "retries"]
-HEAD += ["p99 of queries, ms", "failed", "waits for room", "lost rows"]
+HEAD += ["p50 of queries, ms", "p99", "failed", "waits for room", "lost rows"]
 
 
 @dataclass(frozen=True)
@@ -93,7 +93,7 @@ def measure_limit(deployment: Deployment, limit_mib: int, seconds: float) -> lis
     n_reads = [sum(len(work.request_seconds) for work in pair) for pair in (reads[:2], reads[2:])]
     n_failed = sum(not sample.reply.is_success for sample in queries.samples)
     figures = [limit_mib, peak_mib, written.rows, loaded.rows, *n_reads, sum(work.n_retries for work in works)]
-    figures += [percentiles_ms(queries.samples, 99)[0], n_failed, n_waits, n_lost_rows]
+    figures += [*percentiles_ms(queries.samples, 50, 99), n_failed, n_waits, n_lost_rows]
     return [f"{figure:,.0f}" for figure in figures]
 
 
