@@ -35,7 +35,7 @@ impl Caller {
         // Never the whole budget, of which the request's own body holds a part.
         let budget = self.budget();
         let text_bytes = (TEXT_FACTOR * result_bytes).min(budget.total_bytes() / 2);
-        let memory = budget.reserve_last(text_bytes).await?;
+        let memory = budget.reserve_response(text_bytes).await?;
         let work = move || {
             let _memory = memory;
             encode()
@@ -63,7 +63,7 @@ impl Tenant {
         let budget = caller.budget();
         let usual_bytes = (USUAL_TEXT_FACTOR * result_bytes).min(budget.total_bytes() / 8 * 3);
         // A shorter text may still fit.
-        let permit = budget.reserve_last(usual_bytes).await.ok();
+        let permit = budget.reserve_response(usual_bytes).await.ok();
         let text_bytes = permit.as_ref().map_or(0, Permit::bytes);
         let meter = Meter::with_reserved(budget, permit);
         let encode = move || {

@@ -1,16 +1,33 @@
-//! The allocator: the count of each thread's allocations, an early purge, and huge pages for long-lived indexes. Also the size of the memory.
+//! The allocator: the count of each thread's allocations, the early return of freed memory, and huge pages for long-lived indexes.
+//! Also the size of the memory.
 #![allow(unsafe_code)]
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[cfg(feature = "mimalloc")]
 pub use counting::CountingAllocator;
 
+static RELEASES_PAGES: AtomicBool = AtomicBool::new(false);
+
+/// Chooses whether the pages of each large block go back to the system when the block is freed, at the cost of page faults.
+///
+/// mimalloc keeps eight blocks of the cache together, and returns none until all are free. So evictions alone free little memory.
+pub(super) fn set_release_of_pages(is_on: bool) {
+    RELEASES_PAGES.store(is_on, Ordering::Relaxed);
+}
+
 #[cfg(feature = "mimalloc")]
 mod counting {
     use std::alloc::{GlobalAlloc, Layout};
+    use std::sync::atomic::Ordering;
 
     use mimalloc::MiMalloc;
 
+    use super::RELEASES_PAGES;
     use crate::error::allowance::record;
+
+    /// A smaller block is not worth a system call.
+    const RELEASED_BYTES_MIN: usize = 32 << 10;
 
     /// mimalloc, with the count on which [allowances](crate::error::allowance) rest.
     #[derive(Debug)]
@@ -32,6 +49,10 @@ mod counting {
 
         unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
             record(-(layout.size() as i64));
+            if layout.size() >= RELEASED_BYTES_MIN && RELEASES_PAGES.load(Ordering::Relaxed) {
+                // SAFETY: the block is the caller's until it is freed, and its contents are no longer needed.
+                unsafe { release_pages(block, layout.size()) };
+            }
             // SAFETY: the caller's.
             unsafe { MiMalloc.dealloc(block, layout) }
         }
@@ -40,6 +61,47 @@ mod counting {
             record(new_size as i64 - layout.size() as i64);
             // SAFETY: the caller's.
             unsafe { MiMalloc.realloc(block, layout, new_size) }
+        }
+    }
+
+    /// Returns the whole pages within a block to the system, on Linux. Safety: the caller owns the block, and gives up its contents.
+    #[cold]
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+    unsafe fn release_pages(block: *mut u8, size: usize) {
+        #[cfg(target_os = "linux")]
+        if let Some(page_bytes) = super::page_bytes().map(|bytes| bytes as usize) {
+            let offset = block.addr().next_multiple_of(page_bytes) - block.addr();
+            let length = size.saturating_sub(offset) / page_bytes * page_bytes;
+            // SAFETY: the range lies within the block, and stays mapped.
+            unsafe {
+                libc::madvise(
+                    block.wrapping_add(offset).cast(),
+                    length,
+                    libc::MADV_DONTNEED,
+                )
+            };
+        }
+    }
+
+    #[cfg(all(test, target_os = "linux"))]
+    mod tests {
+        #[test]
+        fn release_of_a_block_drops_its_inner_pages_and_spares_its_neighbours() {
+            for start in [1, 4_096, 70_001] {
+                let mut array = vec![7_u8; 1 << 20];
+                let end = start + (256 << 10);
+                // SAFETY: the range lies within the array.
+                unsafe {
+                    super::release_pages(array.as_mut_ptr().wrapping_add(start), end - start)
+                };
+                assert!(
+                    array[..start]
+                        .iter()
+                        .chain(&array[end..])
+                        .all(|byte| *byte == 7)
+                );
+                assert_eq!(array[start + (128 << 10)], 0);
+            }
         }
     }
 }

@@ -50,6 +50,8 @@ pub trait ShrinkableCache: Send + Sync {
 pub(super) struct Claim {
     bytes: u64,
     since_ms: u64,
+    /// False while its owner waits. Later owners then wait behind it, or a stream of smaller ones would take all room that comes free.
+    is_granted: bool,
 }
 
 /// The memory that a background job may take, until this is dropped.
@@ -150,7 +152,8 @@ pub(super) fn try_claim(bytes: u64) -> Result<Option<Arc<Claim>>> {
     let Some((limit, watcher)) = PROCESS_LIMIT.get() else {
         return Ok(None);
     };
-    let claim = limit.try_claim(bytes, watcher);
+    // The work is under way, and so goes ahead of all that waits.
+    let claim = limit.try_claim(bytes, watcher, Place::First);
     claim.map(Some).ok_or_else(|| limit.refusal())
 }
 
@@ -160,66 +163,102 @@ pub(super) async fn claim(bytes: u64, wait_ms: u64) -> Result<Option<Arc<Claim>>
         return Ok(None);
     };
     let deadline_ms = limit.clock.monotonic_ms().saturating_add(wait_ms);
-    let mut is_counted = false;
+    let mut waiting_claim = None;
     loop {
-        if let Some(claim) = limit.try_claim(bytes, watcher) {
+        let place = waiting_claim.as_ref().map_or(Place::Last, Place::Of);
+        if let Some(claim) = limit.try_claim(bytes, watcher, place) {
             return Ok(Some(claim));
         }
         if limit.clock.monotonic_ms() >= deadline_ms {
             return Err(limit.refusal());
         }
-        if !std::mem::replace(&mut is_counted, true) {
+        if waiting_claim.is_none() {
             limit.metrics.waits_total.inc();
+            waiting_claim = Some(limit.push_claim(&mut limit.claims.lock(), bytes, false));
         }
         let _wait = Wait::Admission.begin();
         sleep_ms(RETRY_MS).await;
     }
 }
 
+/// A place among the reservations that wait for room.
+#[derive(Clone, Copy)]
+enum Place<'a> {
+    First,
+    Of(&'a Arc<Claim>),
+    Last,
+}
+
+/// Sums up the granted claims, and those that wait ahead of `place`. Forgets the claims that have ended.
+fn claimed_bytes(claims: &mut Vec<Weak<Claim>>, place: Place<'_>, now_ms: u64) -> u64 {
+    let mut total_bytes = 0;
+    claims.retain(|claim| {
+        let Some(claim) = claim
+            .upgrade()
+            .filter(|claim| now_ms < claim.since_ms + CLAIM_MS)
+        else {
+            return false;
+        };
+        let is_ahead = match place {
+            Place::First => false,
+            Place::Of(own_claim) => claim.since_ms < own_claim.since_ms,
+            Place::Last => true,
+        };
+        if is_ahead || claim.is_granted {
+            total_bytes += claim.bytes;
+        }
+        true
+    });
+    total_bytes
+}
+
 impl MemoryLimit {
     fn usage(&self) -> Usage {
         let resident_bytes = memory::resident_bytes().unwrap_or_default();
-        self.usage_with(resident_bytes, &mut self.claims.lock())
+        self.usage_with(resident_bytes, &mut self.claims.lock(), Place::First)
     }
 
-    /// Also forgets the claims that have ended.
-    fn usage_with(&self, resident_bytes: u64, claims: &mut Vec<Weak<Claim>>) -> Usage {
-        let now_ms = self.clock.monotonic_ms();
-        let mut claimed_bytes = 0;
-        claims.retain(|claim| match claim.upgrade() {
-            Some(claim) if now_ms < claim.since_ms + CLAIM_MS => {
-                claimed_bytes += claim.bytes;
-                true
-            }
-            _ => false,
-        });
+    fn usage_with(
+        &self,
+        resident_bytes: u64,
+        claims: &mut Vec<Weak<Claim>>,
+        place: Place<'_>,
+    ) -> Usage {
         Usage {
             limit_bytes: self.limit_bytes,
             resident_bytes,
-            claimed_bytes,
+            claimed_bytes: claimed_bytes(claims, place, self.clock.monotonic_ms()),
             job_bytes: self.job_bytes.load(Ordering::Relaxed),
             cache_bytes: self.cache_bytes.load(Ordering::Relaxed),
         }
     }
 
-    fn try_claim(&self, bytes: u64, watcher: &Thread) -> Option<Arc<Claim>> {
+    fn try_claim(&self, bytes: u64, watcher: &Thread, place: Place<'_>) -> Option<Arc<Claim>> {
         let resident_bytes = memory::resident_bytes().unwrap_or_default();
         let mut claims = self.claims.lock();
-        let mut usage = self.usage_with(resident_bytes, &mut claims);
-        let bytes = usage.counted_bytes(bytes);
-        usage.claimed_bytes += bytes;
+        let mut usage = self.usage_with(resident_bytes, &mut claims, place);
+        usage.claimed_bytes += policy::counted_bytes(bytes, self.limit_bytes);
         if usage.excess_bytes() > 0 {
             watcher.unpark();
         }
-        if !usage.has_room() {
-            return None;
-        }
+        usage
+            .has_room()
+            .then(|| self.push_claim(&mut claims, bytes, true))
+    }
+
+    fn push_claim(
+        &self,
+        claims: &mut Vec<Weak<Claim>>,
+        bytes: u64,
+        is_granted: bool,
+    ) -> Arc<Claim> {
         let claim = Arc::new(Claim {
-            bytes,
+            bytes: policy::counted_bytes(bytes, self.limit_bytes),
             since_ms: self.clock.monotonic_ms(),
+            is_granted,
         });
         claims.push(Arc::downgrade(&claim));
-        Some(claim)
+        claim
     }
 
     fn refusal(&self) -> Error {
@@ -244,6 +283,7 @@ impl MemoryLimit {
         while let Some(cache) = cache.upgrade() {
             let mut usage = self.measure(&*cache);
             let now_ms = self.clock.monotonic_ms();
+            allocator::set_release_of_pages(usage.is_near_limit());
             let may_purge = now_ms >= purged_ms + PURGE_PAUSE_MS || usage.is_short();
             if usage.excess_bytes() > 0 && may_purge {
                 // Freed memory is cheaper to give up than the cache.
@@ -267,5 +307,35 @@ impl MemoryLimit {
             drop(cache);
             thread::park_timeout(Duration::from_millis(usage.pause_ms()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_claim_holds_up_only_later_ones_and_every_claim_ends() {
+        let claim = |bytes, since_ms, is_granted| {
+            Arc::new(Claim {
+                bytes,
+                since_ms,
+                is_granted,
+            })
+        };
+        let held = [claim(1, 0, false), claim(10, 1, false), claim(100, 2, true)];
+        let mut claims = Vec::from_iter(held.iter().map(Arc::downgrade));
+        claims.push(Arc::downgrade(&claim(1_000, 2, true)));
+        for (place, now_ms, expected) in [
+            (Place::First, 2, 100),
+            (Place::Of(&held[0]), 2, 100),
+            (Place::Of(&held[1]), 2, 101),
+            (Place::Last, 2, 111),
+            (Place::Last, CLAIM_MS, 110),
+            (Place::Last, CLAIM_MS + 2, 0),
+        ] {
+            assert_eq!(claimed_bytes(&mut claims, place, now_ms), expected);
+        }
+        assert!(claims.is_empty());
     }
 }

@@ -18,6 +18,8 @@ const RETRY_AFTER_MS: u64 = 1_000;
 
 /// The time between two attempts of a reservation that lets others pass, milliseconds.
 const ATTEMPT_PAUSE_MS: u64 = 10;
+/// The longest wait of a response for room under the limit of the process, milliseconds. A refusal would waste the query's work.
+const RESPONSE_ROOM_WAIT_MS: u64 = 10_000;
 
 /// A byte budget, shared by clones. Reservations are served in FIFO order, so small ones cannot starve a large one. A large
 /// one also needs room under the [limit of the process](super::memory_limit).
@@ -192,7 +194,7 @@ impl MemoryBudget {
             })
         };
         match within_ms(self.wait_ms, acquire).await {
-            Some(Ok(permit)) => self.with_room(permit).await,
+            Some(Ok(permit)) => self.with_room(permit, self.wait_ms).await,
             Some(Err(_)) => Err(Error::internal(format!(
                 "the memory for {} is closed",
                 self.purpose
@@ -201,9 +203,9 @@ impl MemoryBudget {
         }
     }
 
-    /// Like `reserve`, but lets later reservations pass while it waits. In the queue, a generous estimate would hold up every small
-    /// request.
-    pub async fn reserve_last(&self, bytes: u64) -> Result<Permit> {
+    /// Like `reserve`, for the text of a response. Lets later reservations pass while it waits for the budget: in the queue, a generous
+    /// estimate would hold up every small request.
+    pub async fn reserve_response(&self, bytes: u64) -> Result<Permit> {
         let acquire = async {
             loop {
                 match self.try_take(bytes, 0) {
@@ -216,13 +218,13 @@ impl MemoryBudget {
         };
         let permit = within_ms(self.wait_ms, acquire).await;
         let permit = permit.ok_or_else(|| self.exhausted_error(bytes, self.wait_ms))??;
-        self.with_room(permit).await
+        self.with_room(permit, RESPONSE_ROOM_WAIT_MS).await
     }
 
     /// Waits for room under the limit of the process, if the reservation is large.
-    async fn with_room(&self, mut permit: Permit) -> Result<Permit> {
+    async fn with_room(&self, mut permit: Permit, wait_ms: u64) -> Result<Permit> {
         if permit.bytes >= self.large_bytes {
-            permit.claim = Box::pin(memory_limit::claim(permit.bytes, self.wait_ms)).await?;
+            permit.claim = Box::pin(memory_limit::claim(permit.bytes, wait_ms)).await?;
         }
         Ok(permit)
     }
@@ -342,10 +344,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn small_reservations_pass_one_that_waits_for_the_last_place() {
+    async fn small_reservations_pass_a_waiting_response() {
         let budget = MemoryBudget::new("bodies", 16 << 10, NEVER_MS);
         let held_permit = budget.reserve(8 << 10).await.expect("fits");
-        let mut reservation = Box::pin(budget.reserve_last(12 << 10));
+        let mut reservation = Box::pin(budget.reserve_response(12 << 10));
         assert!(futures::poll!(reservation.as_mut()).is_pending());
         assert!(budget.try_reserve(1, 0).is_ok());
         drop(held_permit);

@@ -22,6 +22,11 @@ const PAUSE_MS_MAX: u64 = 500;
 /// The least allowance of a computation, however small the budget for bodies is set.
 pub(super) const ALLOWANCE_BYTES_MIN: u64 = 64 << 20;
 
+/// The size with which a reservation counts.
+pub(super) fn counted_bytes(reserved_bytes: u64, limit_bytes: u64) -> u64 {
+    reserved_bytes.min(limit_bytes / CLAIM_MAX_DIVISOR)
+}
+
 /// A measurement of the memory of the process.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Usage {
@@ -55,11 +60,6 @@ impl Usage {
             .saturating_sub(self.expected_bytes())
     }
 
-    /// The size with which a reservation counts.
-    pub(super) fn counted_bytes(self, reserved_bytes: u64) -> u64 {
-        reserved_bytes.min(self.limit_bytes / CLAIM_MAX_DIVISOR)
-    }
-
     /// The memory that the cache should give up.
     pub(super) fn excess_bytes(self) -> u64 {
         self.expected_bytes()
@@ -70,6 +70,11 @@ impl Usage {
     pub(super) fn has_room(self) -> bool {
         let evictable_bytes = self.cache_bytes.saturating_sub(self.cache_min_bytes());
         self.expected_bytes() <= self.sixteenths(WAIT_SIXTEENTHS) + evictable_bytes
+    }
+
+    /// Whether the cache may soon have to shrink, so that freed memory must return to the system.
+    pub(super) fn is_near_limit(self) -> bool {
+        self.spare_bytes() < self.sixteenths(1)
     }
 
     /// Whether large computations must end.
