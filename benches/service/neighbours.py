@@ -141,8 +141,13 @@ class Reader:
         work = Work()
         for body in itertools.takewhile(lambda _: not is_over(), self.bodies(workload)):
             sent = time.monotonic()
-            work.n_retries += exchange_with_retries(client, f"{NAMESPACE}/query", body)
-            work.request_seconds.append(time.monotonic() - sent)
+            try:
+                client.exchange("POST", f"{NAMESPACE}/query", body)
+            except Unavailable:
+                work.n_retries += 1
+                time.sleep(1)
+            else:
+                work.request_seconds.append(time.monotonic() - sent)
         work.seconds = sum(work.request_seconds)
         return work
 
