@@ -411,7 +411,7 @@ fn out_of_range_and_conflicting_settings_are_refused() {
             "[tail]\nnode_bytes = 1\nmax_bytes = 2",
             "too small for one full tail",
         ),
-        ("[memory]\nlimit = \"1MiB\"", "0 or at least 268435456"),
+        ("[memory]\nlimit = \"1MiB\"", "`0B` or at least `256MiB`"),
         ("[cache]\nmemory_bytes = 1", "0 or at least 16777216"),
         ("[cache]\ndisk_bytes = 1", "at least 536870912"),
         ("[compute]\nthreads = 5000", "0 to 4096"),
