@@ -6,7 +6,7 @@ const SHRINK_SIXTEENTHS: u64 = 12;
 const WAIT_SIXTEENTHS: u64 = 13;
 const SHORTAGE_SIXTEENTHS: u64 = 15;
 /// The cache keeps this fraction of the limit. Without its vector indexes, queries take the CPU from the work that would free memory.
-const CACHE_MIN_DIVISOR: u64 = 4;
+const CACHE_MIN_DIVISOR: u64 = 8;
 /// The cache changes by no less than this fraction of the limit, since each change visits all its blocks.
 const CACHE_STEP_DIVISOR: u64 = 64;
 /// Background jobs count only beyond this fraction of the limit: part of their memory is resident, and so counted already.
@@ -132,8 +132,8 @@ mod tests {
         let crowded = usage(200, 500, 256);
         assert_eq!(crowded.cache_ceiling(u64::MAX, true), 312 * MIB);
         assert!(crowded.has_room());
-        let full = usage(560, 256, 20);
-        assert_eq!(full.cache_ceiling(300 * MIB, true), 256 * MIB);
+        let full = usage(690, 128, 20);
+        assert_eq!(full.cache_ceiling(200 * MIB, true), 128 * MIB);
         assert!(!full.has_room() && !full.is_short());
         assert!(usage(930, 32, 0).is_short());
     }
@@ -143,10 +143,10 @@ mod tests {
         for job_mib in (0..448).step_by(20) {
             let with_jobs = |work_mib: &u64| Usage {
                 job_bytes: job_mib * MIB,
-                ..usage(*work_mib, 256, 50)
+                ..usage(*work_mib, 128, 50)
             };
             let admitted = (0..1_024).filter(|work_mib| with_jobs(work_mib).has_room());
-            let peak_mib = admitted.max().expect("an idle server has room") + 256 + 50 + job_mib;
+            let peak_mib = admitted.max().expect("an idle server has room") + 128 + 50 + job_mib;
             assert!((832..=896).contains(&peak_mib), "{job_mib}: {peak_mib}");
         }
     }
@@ -155,7 +155,7 @@ mod tests {
     fn job_that_is_larger_than_the_limit_leaves_room_on_an_idle_server() {
         let idle = Usage {
             job_bytes: 4_096 * MIB,
-            ..usage(100, 512, 50)
+            ..usage(150, 512, 50)
         };
         assert!(idle.has_room());
     }
@@ -163,12 +163,12 @@ mod tests {
     #[test]
     fn cache_settles_beside_any_steady_work_and_uses_most_of_the_rest() {
         for work_mib in (60..900).step_by(20) {
-            for first_ceiling in [256 * MIB, u64::MAX] {
+            for first_ceiling in [128 * MIB, u64::MAX] {
                 let filled = |ceiling: u64| usage(work_mib, (ceiling / MIB).min(512), 0);
                 let next = |ceiling: u64| filled(ceiling).cache_ceiling(ceiling, true);
                 let settled = (0..20).fold(first_ceiling, |ceiling, _| next(ceiling));
                 assert_eq!(next(settled), settled, "{work_mib} MiB of work");
-                let room_mib = 768_u64.saturating_sub(work_mib).clamp(256, 512);
+                let room_mib = 768_u64.saturating_sub(work_mib).clamp(128, 512);
                 let cache_mib = (settled / MIB).min(512);
                 assert!(
                     cache_mib <= room_mib && room_mib <= cache_mib + 34,
@@ -180,6 +180,6 @@ mod tests {
 
     #[test]
     fn cache_does_not_grow_right_after_a_change() {
-        assert_eq!(usage(60, 256, 0).cache_ceiling(256 * MIB, false), 256 * MIB);
+        assert_eq!(usage(60, 128, 0).cache_ceiling(128 * MIB, false), 128 * MIB);
     }
 }
