@@ -11,6 +11,8 @@ use crate::types::limits;
 const TAIL_DIVISOR: u64 = 16;
 /// Below this limit, bulk loads get half their usual share: the program and the other background work leave no more.
 const SMALL_LIMIT_BYTES: u64 = 4 << 30;
+/// Below this limit, merged segments get half their usual share too: a merge must fit beside the smallest cache, a flush and a load.
+const TINY_LIMIT_BYTES: u64 = 2 << 30;
 
 /// `[memory]`: the memory of the process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -61,6 +63,11 @@ impl Budgets {
         } else {
             4
         };
+        let segment_divisor = if shared_bytes < TINY_LIMIT_BYTES {
+            32
+        } else {
+            16
+        };
         let tail = &settings.tail;
         // A default never contradicts a size of the tail that is set.
         let default_tail_bytes =
@@ -86,7 +93,7 @@ impl Budgets {
             bulk_bytes: setting_or(settings.bulk.memory_bytes, shared_bytes / bulk_divisor),
             segment_bytes: setting_or(
                 settings.compaction.target_bytes,
-                share(16, limits::COMPACTION_TARGET_BYTES),
+                share(segment_divisor, limits::COMPACTION_TARGET_BYTES),
             ),
             index_build_bytes: setting_or(
                 settings.vector_index.build_bytes,
@@ -137,6 +144,7 @@ mod tests {
         let mut settings = Settings::default();
         let small_machine = Budgets::new(&settings, 1 << 30);
         assert_eq!(small_machine.cache_bytes, 512 * MIB);
+        assert_eq!(small_machine.segment_bytes, 32 * MIB);
         settings.memory.limit_bytes = 1 << 30;
         assert_eq!(Budgets::new(&settings, 64 << 30), small_machine);
         settings.cache.memory_bytes = 900 * MIB;

@@ -271,7 +271,7 @@ pub struct CompactionSettings {
     pub fan_in: usize,
     /// Maximum number of segments below half the target size; beyond it they are merged regardless of size. Default 16.
     pub max_segments: usize,
-    /// Target segment size, logical bytes. Default 0: a share of the memory limit, since a merge needs about three times the size.
+    /// Target segment size, logical bytes. Default 0: a share of the memory limit, since a merge needs several times the size.
     pub target_bytes: u64,
     /// Target rows per segment. Default 1,000,000.
     pub target_rows: u64,
