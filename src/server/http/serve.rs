@@ -150,12 +150,8 @@ pub async fn serve(
                 let Ok(stream) = TcpStream::from_std(stream) else {
                     return;
                 };
-                let serve_connection = connection.serve(Socket {
-                    stream,
-                    activity: Arc::default(),
-                    _permit: permit,
-                    _loop_assignment: loop_assignment,
-                });
+                let serve_connection =
+                    connection.serve(Socket::new(stream, permit, loop_assignment));
                 if let Some(Err(error)) = within_ms(lifetime_ms, serve_connection).await {
                     tracing::trace!(error = error.to_string(), "connection failed");
                 }
