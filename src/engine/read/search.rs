@@ -21,6 +21,10 @@ use crate::filter::Verdict;
 use crate::namespace::SEGMENT_CONCURRENCY;
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::reply::Row;
+use crate::runtime::RequestTimes;
+
+/// The most rows that a short query ranks. A query for more, such as a page of an export, yields to short ones from its start.
+const SHORT_QUERY_ROWS_MAX: usize = 2_000;
 
 /// Runs a bound query. Errors: `Corrupted` if rows do not fit their schema or an object is corrupt; `Unavailable` from the store,
 /// with code `object_missing` if an object is gone. Cancel safe.
@@ -47,6 +51,9 @@ pub(super) async fn find_winners(
     source: &Source,
     query: &Arc<BoundQuery>,
 ) -> Result<SubqueryOutput<Winners>> {
+    if query.wanted() > SHORT_QUERY_ROWS_MAX {
+        RequestTimes::mark_current_as_large();
+    }
     let (parts, mut stats) = prune_segments(source, query.filter.as_ref());
     let segments = pin!(scan_segments(source, parts, query));
     let (tail, segments) = if tail::uses_codes(source, query) {

@@ -20,6 +20,9 @@ use crate::runtime::ComputePool;
 use crate::store::cache::{Admission, Assembly, BlockCache, CachedFile, Purpose, Shortcuts};
 use crate::store::{Bucket, StoreKind};
 
+/// A copy is about so many times as fast as the other work on the same bytes.
+const COPY_SPEEDUP: u64 = 16;
+
 /// Reads one segment. The footer lives in the cache and may be evicted between uses.
 #[derive(Clone, ThreadSafe)]
 pub struct SegmentReader(Arc<Inner>);
@@ -215,14 +218,13 @@ impl SegmentReader {
         ranges: &[Range<u64>],
         purpose: &Purpose,
     ) -> Result<Vec<Bytes>> {
+        let n_bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
         let assembly = self
             .parquet_deferred(files, ranges.to_vec(), purpose)
             .await?;
-        // Inline, unless the tenant is demoted.
-        self.0
-            .compute
-            .run_sized(0, move || assembly.finish())
-            .await?
+        let copy = move || assembly.finish();
+        let compute = &self.0.compute;
+        compute.run_sized(n_bytes / COPY_SPEEDUP, copy).await?
     }
 
     /// Like `parquet`, for a caller that copies the ranges on the compute pool.

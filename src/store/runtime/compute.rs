@@ -213,10 +213,12 @@ impl ComputePool {
             (&self.medium_queries, &self.long_queries)
         {
             last_lane = long_lane;
-            for (lane, cpu_limit_us) in [
+            let limited_lanes = [
                 (first_lane, SHORT_QUERY_CPU_US),
                 (medium_lane, MEDIUM_QUERY_CPU_US),
-            ] {
+            ];
+            let is_large = RequestTimes::current().is_some_and(|times| times.is_large());
+            for (lane, cpu_limit_us) in limited_lanes.into_iter().skip(usize::from(is_large)) {
                 match lane.run(work, cpu_limit_us).await? {
                     JobOutcome::Done(output) => return Ok(output),
                     JobOutcome::OverLimit(returned_work) => work = returned_work,

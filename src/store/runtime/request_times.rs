@@ -1,7 +1,7 @@
 //! The time that one request has computed and waited.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::types::Clock;
 use crate::types::lock::Mutex;
@@ -31,6 +31,7 @@ pub struct RequestTimes(Arc<TimesState>);
 struct TimesState {
     clock: Arc<dyn Clock>,
     cpu_us: AtomicU64,
+    is_large: AtomicBool,
     /// Indexed by [`Wait`].
     stopwatches: Mutex<[Stopwatch; 4]>,
 }
@@ -64,6 +65,7 @@ impl RequestTimes {
         Self(Arc::new(TimesState {
             clock,
             cpu_us: AtomicU64::new(0),
+            is_large: AtomicBool::new(false),
             stopwatches: Mutex::default(),
         }))
     }
@@ -96,6 +98,18 @@ impl RequestTimes {
     /// The CPU time of the request's finished jobs on the compute pool, microseconds.
     pub fn cpu_us(&self) -> u64 {
         self.0.cpu_us.load(Ordering::Relaxed)
+    }
+
+    /// Keeps the further jobs of the current request out of the lane of short queries. Its CPU time would do so only after its first
+    /// jobs, which may hold all threads of that lane.
+    pub fn mark_current_as_large() {
+        if let Some(times) = Self::current() {
+            times.0.is_large.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn is_large(&self) -> bool {
+        self.0.is_large.load(Ordering::Relaxed)
     }
 
     pub(super) fn charge(&self, cpu_us: u64) {

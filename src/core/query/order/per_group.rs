@@ -86,6 +86,10 @@ pub fn cut<T: Ord>(
     per: Option<&BoundPer>,
     group_key: impl Fn(&T) -> &[u8],
 ) {
+    if per.is_none() && k < rows.len() {
+        rows.select_nth_unstable(k);
+        rows.truncate(k);
+    }
     rows.sort_unstable();
     if let Some(per) = per {
         let mut counts: HashMap<&[u8], usize> = HashMap::new();

@@ -290,3 +290,15 @@ async fn queued_jobs_of_a_query_move_to_later_lanes_as_it_computes_for_longer() 
         ["compute-0", "compute-0", "medium-0", "long-0"]
     );
 }
+
+#[tokio::test]
+async fn query_that_is_known_to_be_large_leaves_the_first_lane_to_short_ones() {
+    let pool = pool(1).with_background(1).expect("threads start");
+    let times = RequestTimes::new(Arc::new(ManualClock::default()));
+    let names = RequestTimes::scope(Some(times), async {
+        let before = pool.run(thread_name).await.expect("no panic");
+        RequestTimes::mark_current_as_large();
+        [before, pool.run(thread_name).await.expect("no panic")]
+    });
+    assert_eq!(names.await, ["compute-0", "medium-0"]);
+}
