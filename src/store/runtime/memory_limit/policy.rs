@@ -5,8 +5,12 @@
 const SHRINK_SIXTEENTHS: u64 = 12;
 const WAIT_SIXTEENTHS: u64 = 13;
 const SHORTAGE_SIXTEENTHS: u64 = 15;
-/// The cache keeps this fraction of the limit. Without its vector indexes, queries take the CPU from the work that would free memory.
-const CACHE_MIN_DIVISOR: u64 = 8;
+/// The cache keeps between these fractions of the limit. Without its vector indexes, queries take the CPU from the work that would
+/// free memory.
+const CACHE_MIN_LOW_DIVISOR: u64 = 8;
+const CACHE_MIN_HIGH_DIVISOR: u64 = 4;
+/// The memory that a flush, a merge and a few large writes need together. The cache keeps half of the rest.
+const WORK_BYTES_MIN: u64 = 768 << 20;
 /// The cache changes by no less than this fraction of the limit, since each change visits all its blocks.
 const CACHE_STEP_DIVISOR: u64 = 64;
 /// Background jobs count only beyond this fraction of the limit: part of their memory is resident, and so counted already.
@@ -52,7 +56,10 @@ impl Usage {
     }
 
     fn cache_min_bytes(self) -> u64 {
-        self.limit_bytes / CACHE_MIN_DIVISOR
+        (self.limit_bytes.saturating_sub(WORK_BYTES_MIN) / 2).clamp(
+            self.limit_bytes / CACHE_MIN_LOW_DIVISOR,
+            self.limit_bytes / CACHE_MIN_HIGH_DIVISOR,
+        )
     }
 
     fn spare_bytes(self) -> u64 {
@@ -175,6 +182,17 @@ mod tests {
                     "{work_mib}: {cache_mib}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn cache_keeps_a_larger_share_of_a_larger_limit() {
+        for (limit_mib, kept_mib) in [(256, 32), (1_024, 128), (1_280, 256), (2_048, 512)] {
+            let overloaded = Usage {
+                limit_bytes: limit_mib * MIB,
+                ..usage(limit_mib, limit_mib / 2, 0)
+            };
+            assert_eq!(overloaded.cache_ceiling(u64::MAX, true), kept_mib * MIB);
         }
     }
 
