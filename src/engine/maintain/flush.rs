@@ -96,7 +96,7 @@ fn flush_at_pause(namespace: &Arc<Namespace>) {
     }
     let (handle, mut seq) = (Arc::downgrade(namespace), namespace.view().seq);
     let shutdown = namespace.shared.shutdown.clone();
-    namespace.shared.tasks.spawn(async move {
+    namespace.shared.tasks.spawn_background(async move {
         while within_ms(PAUSE_MS, shutdown.triggered()).await.is_none()
             && let Some(namespace) = handle.upgrade()
         {
@@ -203,7 +203,7 @@ fn flush_after(
     }
     let handle = Arc::downgrade(namespace);
     let shutdown = namespace.shared.shutdown.clone();
-    namespace.shared.tasks.spawn(async move {
+    namespace.shared.tasks.spawn_background(async move {
         let mut wait_ms = after_ms;
         loop {
             if wait_ms > 0 {

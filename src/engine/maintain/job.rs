@@ -20,7 +20,7 @@ pub(super) fn spawn_job(
     let shared = &namespace.shared;
     let mut namespace = Arc::clone(namespace);
     let shutdown = shared.shutdown.clone();
-    shared.tasks.spawn(WorkClass::Maintenance.scope(async move {
+    let steps = async move {
         loop {
             let backoff_ms = job(&namespace)
                 .backoff
@@ -42,5 +42,8 @@ pub(super) fn spawn_job(
                 return;
             }
         }
-    }));
+    };
+    shared
+        .tasks
+        .spawn_background(WorkClass::Maintenance.scope(steps));
 }

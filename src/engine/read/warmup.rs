@@ -39,7 +39,7 @@ impl WarmupQueue {
 pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue, report: ReportDue) {
     for job in std::mem::take(&mut *queue.0.lock()) {
         let (tasks, namespace) = (&namespace.shared.tasks, Arc::clone(namespace));
-        tasks.spawn(async move {
+        tasks.spawn_background(async move {
             let shared = &namespace.shared;
             let _permit = shared.query_state.warmup_passes.acquire().await;
             evict_replaced_codes(&namespace);

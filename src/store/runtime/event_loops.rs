@@ -1,6 +1,6 @@
 //! Per-core event loops for connections.
 
-use std::cell::Cell;
+use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::error::{Error, Result};
 const STANDING_TIMER_MS: u64 = 5_000;
 
 thread_local! {
-    static IS_EVENT_LOOP: Cell<bool> = const { Cell::new(false) };
+    /// On the threads of an event loop: the runtime that started the loops, if any.
+    static MAIN_RUNTIME: OnceCell<Option<Handle>> = const { OnceCell::new() };
 }
 
 /// Single-threaded event loops, each serving its own share of the connections.
@@ -51,11 +52,18 @@ impl EventLoops {
             0 => n_cores(),
             n => n,
         };
+        let main_runtime = Handle::try_current().ok();
         let start_loop = |_| {
+            let main_runtime = main_runtime.clone();
+            let mark_thread = move || {
+                MAIN_RUNTIME.with(|cell| {
+                    cell.get_or_init(|| main_runtime.clone());
+                });
+            };
             let runtime = Builder::new_multi_thread()
                 .worker_threads(1)
                 .thread_name("connections")
-                .on_thread_start(|| IS_EVENT_LOOP.set(true))
+                .on_thread_start(mark_thread)
                 .enable_all()
                 .build()
                 .map_err(|error| {
@@ -103,12 +111,21 @@ impl Drop for EventLoops {
     }
 }
 
+/// The runtime for work that no connection should wait for: the current one, unless that is an event loop.
+///
+/// # Panics
+/// If there is no current runtime.
+pub(super) fn background_runtime() -> Handle {
+    let main_runtime = MAIN_RUNTIME.with(|cell| cell.get().cloned().flatten());
+    main_runtime.unwrap_or_else(Handle::current)
+}
+
 /// Awaits a library's future that may compute for long in one poll. On an event loop, another thread serves the connections
 /// meanwhile. Cancel safe if the future is.
 pub async fn with_blocking_polls<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|context| {
-        if IS_EVENT_LOOP.get() {
+        if MAIN_RUNTIME.with(|cell| cell.get().is_some()) {
             block_in_place(|| future.as_mut().poll(context))
         } else {
             future.as_mut().poll(context)

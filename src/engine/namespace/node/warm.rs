@@ -159,7 +159,7 @@ impl NodeState {
         );
         if is_new {
             let (shared, pass, name) = (Arc::clone(self), Arc::clone(&pass), name.clone());
-            self.tasks.spawn(async move {
+            self.tasks.spawn_background(async move {
                 let outcome = tokio::select! {
                     biased;
                     () = shared.shutdown.triggered() => Ok(()),

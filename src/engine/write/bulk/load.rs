@@ -169,7 +169,7 @@ impl BulkLoad {
         self.writer
             .shared
             .tasks
-            .spawn(Span::child("bulk.run").scope(async move {
+            .spawn_background(Span::child("bulk.run").scope(async move {
                 // The client may have disconnected.
                 let _ = sender.send(write_run(&writer, &name, run, draft).await);
             }));
