@@ -14,7 +14,7 @@ use super::commit::commit_claimed;
 use super::manifests::put_manifest;
 use super::suspects::consider_repair;
 use super::truncate::clean_log;
-use super::upload::{seal_tail, store_deletions, upload_segment};
+use super::upload::{seal_tail, store_deletions, upload_and_cache_segment};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::Entry;
@@ -344,13 +344,15 @@ async fn flush_claimed(
     claim: WalSeq,
     view: &Arc<View>,
 ) -> Result<FlushOutcome> {
+    let began_ms = namespace.shared.clock.monotonic_ms();
     let mut changed_segments = namespace.changed_segments(view, view.seq).await?;
     let sealed_segments = seal_tail(namespace, view).await?;
     let mut segments = Vec::new();
     if let Some(sealed_segments) = sealed_segments {
-        segments.push(
-            upload_segment(namespace, claim, 0, sealed_segments, FailPoint::UploadFlush).await?,
-        );
+        let point = FailPoint::UploadFlush;
+        let upload =
+            upload_and_cache_segment(namespace, claim, 0, sealed_segments, point, began_ms);
+        segments.push(upload.await?);
     }
     let rows: u64 = segments.iter().map(|segment| segment.rows).sum();
     let (mut attempt, mut base_view) = (0, Arc::clone(view));

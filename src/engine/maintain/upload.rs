@@ -11,14 +11,17 @@ use crate::error::{Error, Result};
 use crate::format::segment::{self as codec, SealedSegment};
 use crate::format::{deletions, path};
 use crate::lsm::{BitmapLocation, DeletionUpdate, Deletions, Segment, SegmentId};
-use crate::namespace::{Namespace, SegmentDeletes, View};
+use crate::namespace::{Namespace, SEARCHED_WITHIN_MS, SegmentDeletes, View};
 use crate::runtime::{FailPoint, JobClaim, failpoint};
-use crate::segment::TwoThreadExecutor;
-use crate::store::{Ownership, create_once};
+use crate::segment::{SegmentFile, TwoThreadExecutor};
+use crate::store::{Ownership, StoreKind, create_once};
 use crate::types::{NamespaceId, ObjectRef, WalSeq};
 
 /// The memory that sealing takes beside the rows, as a multiple of them: a sorted copy, and the files.
 pub(crate) const SEAL_MEMORY_FACTOR: u64 = 2;
+
+/// A new segment that evicts other blocks may have this fraction of what one scan may cache.
+const SCAN_SHARE_DIVISOR: u64 = 2;
 
 /// Seals the rows of a view's tail. Returns `None` if it has no live rows.
 pub(crate) async fn seal_tail(
@@ -72,6 +75,49 @@ pub(crate) async fn upload_segment(
     };
     future::try_join(documents_upload, index_upload).await?;
     Ok(segment)
+}
+
+/// Like [`upload_segment`], for a segment that replaces rows which queries may have in memory. Caches it while the namespace is
+/// being searched on a remote store: the next queries would otherwise read it back in thousands of small requests.
+///
+/// `began_ms` is the monotonic time at which the job began. Its rows may have been erased if the caches were emptied since.
+pub(super) async fn upload_and_cache_segment(
+    namespace: &Namespace,
+    claim: WalSeq,
+    segment_number: u32,
+    sealed_segment: SealedSegment,
+    point: FailPoint,
+    began_ms: u64,
+) -> Result<Segment> {
+    let files = [
+        (SegmentFile::Index, sealed_segment.index.clone()),
+        (SegmentFile::Documents, sealed_segment.parquet.clone()),
+    ];
+    let segment = upload_segment(namespace, claim, segment_number, sealed_segment, point).await?;
+    if is_worth_caching(namespace, &segment) && !namespace.shared.has_cleared_since(began_ms) {
+        let reader = namespace.shared.reader(&Arc::new(segment.clone()));
+        for (file, contents) in files {
+            if let Err(error) = reader.warm_from(file, &contents).await {
+                let error = error.chain();
+                tracing::debug!(namespace = %namespace.name, error, "new segment is not cached");
+                break;
+            }
+        }
+    }
+    Ok(segment)
+}
+
+fn is_worth_caching(namespace: &Namespace, segment: &Segment) -> bool {
+    let shared = &namespace.shared;
+    let since_ms = shared
+        .clock
+        .monotonic_ms()
+        .saturating_sub(SEARCHED_WITHIN_MS);
+    let room_bytes =
+        (shared.cache.scan_bytes() / SCAN_SHARE_DIVISOR).max(shared.cache.unused_bytes());
+    shared.bucket.kind() == StoreKind::Http
+        && segment.index.bytes + segment.parquet.bytes <= room_bytes
+        && !namespace.searches.since(since_ms).is_empty()
 }
 
 /// Describes a sealed segment under the keys that `id` gives it.

@@ -78,6 +78,7 @@ pub(crate) use self::prefetch::{
 pub use self::queue::IdempotencyKey;
 pub(crate) use self::queue::{Forwarder, WriteReply, WriteRequest, WriteTerms};
 pub(crate) use self::results::Repetition;
+pub(crate) use self::searches::SEARCHED_WITHIN_MS;
 pub(crate) use self::sizes::SizeBasis;
 pub(crate) use self::speculate::{FreshView, Speculation, while_proving};
 pub(crate) use self::view::View;

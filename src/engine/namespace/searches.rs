@@ -1,9 +1,13 @@
-//! The attributes that queries have searched lately, whose new rows are worth indexing before their commit.
+//! The attributes that queries have searched lately, whose new rows are worth indexing before their commit and caching after a flush.
 
 use std::collections::BTreeMap;
 
 use crate::types::AttrId;
 use crate::types::lock::Mutex;
+
+/// Time after a search in which new rows are indexed and cached for the next one, milliseconds. A load that nobody searches pays for
+/// neither.
+pub(crate) const SEARCHED_WITHIN_MS: u64 = 30_000;
 
 /// The last search of each attribute by text or by `ANN`, in monotonic milliseconds.
 #[derive(Debug, Default)]

@@ -1,5 +1,6 @@
 //! Flushes: the tail becomes segments and nothing that a client can see changes.
 
+mod caching;
 mod triggers;
 
 use std::collections::BTreeMap;

@@ -8,17 +8,15 @@ use crate::boxed;
 use crate::error::Result;
 use crate::lsm::{Chunk, UNMERGED_TEXT_CHUNK_ROWS_MIN};
 use crate::namespace::{
-    CODED_DIMS_MIN, CODED_ROWS_MIN, ChunkText, Log, LogGuard, Namespace, encode_vectors,
+    CODED_DIMS_MIN, CODED_ROWS_MIN, ChunkText, Log, LogGuard, Namespace, SEARCHED_WITHIN_MS,
+    encode_vectors,
 };
 use crate::rows;
 use crate::types::{AttrId, NamespaceSchema};
 
 /// The size from which chunks are prepared. A query indexes a smaller one in about a millisecond.
 const PREPARED_BYTES_MIN: u64 = 64 << 10;
-/// Time after the last search of an attribute in which its new rows are indexed, milliseconds. A load that nobody searches pays
-/// for no index before its flush.
-const SEARCHED_WITHIN_MS: u64 = 30_000;
-/// The same for a small chunk, which may be merged again before a rare search comes.
+/// Like `SEARCHED_WITHIN_MS`, for a small chunk, which may be merged again before a rare search comes.
 const SMALL_SEARCHED_WITHIN_MS: u64 = 2_000;
 
 /// Whether a write of `upserts` would form chunks that are worth preparing.

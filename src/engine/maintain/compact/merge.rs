@@ -17,7 +17,7 @@ use crate::maintain::clusters::clusters_to_share;
 use crate::maintain::collect::consider_collection;
 use crate::maintain::manifests::put_manifest;
 use crate::maintain::truncate::clean_log;
-use crate::maintain::upload::{SEAL_MEMORY_FACTOR, upload_segment};
+use crate::maintain::upload::{SEAL_MEMORY_FACTOR, upload_and_cache_segment};
 use crate::maintain::vector_index::MovedRows;
 use crate::namespace::{Namespace, View, with_segment_context};
 use crate::runtime::clock::sleep_ms;
@@ -54,12 +54,13 @@ pub(super) async fn run_claimed_compaction(
         ensure_active(namespace, claim)?;
         let sealed_segment = build_output(namespace, &inputs, &output_plan, view).await?;
         let output_number = outputs.len() as u32;
-        let mut segment = upload_segment(
+        let mut segment = upload_and_cache_segment(
             namespace,
             claim,
             output_number,
             sealed_segment,
             FailPoint::UploadMerge,
+            began_ms,
         )
         .await?;
         segment.vector_indexes = moved_rows.store(&output_plan).await?;
