@@ -7,7 +7,7 @@ use super::members::{Member, Numbers, base_reader, count_vectors, first_numbers}
 use super::tree::write_tree;
 use super::whole::write_whole;
 use crate::boxed;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lsm::tree_build::BuildInput;
 use crate::lsm::vector_index::{BuiltVectorIndex, IndexMember};
 use crate::lsm::vector_policy::{IndexJob, live_share};
@@ -15,7 +15,8 @@ use crate::lsm::{Entry, RowNumbers, Segment, State, TreeFiles, VectorIndex};
 use crate::maintain::commit::commit_claimed;
 use crate::namespace::{Namespace, View};
 use crate::runtime::shutdown::Shutdown;
-use crate::types::{AttributeType, NamespaceSchema, WalSeq};
+use crate::store::StoreKind;
+use crate::types::{AttributeType, DistanceMetric, NamespaceSchema, WalSeq};
 
 /// The work of a build.
 #[derive(Debug, Clone, Copy)]
@@ -42,14 +43,49 @@ pub(super) async fn build_claimed(
     if job.is_base_stale && is_base_slow(namespace, &input).await {
         input.base = None;
     }
+    let shape = (input.metric, input.dims);
+    let build_and_load = async {
+        let (built, work) = build(namespace, input, IndexFiles::new(namespace, claim)).await?;
+        load_ahead(namespace, &built, shape).await;
+        Ok::<_, Error>((built, work))
+    };
     let (built, work) = tokio::select! {
         biased;
         () = stop.triggered() => Err(discarded_error(namespace, "the server is shutting down")),
-        outcome = build(namespace, input, IndexFiles::new(namespace, claim)) => outcome,
+        outcome = build_and_load => outcome,
     }?;
     match commit_claimed(namespace, claim, Entry::VectorIndex { claim, built }).await? {
         Ok(state) => Ok((state, work)),
         Err(reason) => Err(discarded_error(namespace, reason)),
+    }
+}
+
+/// Makes the leaves of a new index on a remote store resident, if those that it replaces are. After the commit, every query would
+/// read its leaves one by one, and these requests would hold up the load that ends them.
+#[boxed]
+async fn load_ahead(
+    namespace: &Namespace,
+    built: &BuiltVectorIndex,
+    shape: (DistanceMetric, usize),
+) {
+    let shared = &namespace.shared;
+    let replaces_resident_leaves = namespace.view().vector_indexes.iter().any(|reader| {
+        built
+            .replaced
+            .iter()
+            .any(|key| *key == reader.index().key())
+            && reader.resident_leaves().is_some()
+    });
+    let reader = shared.index_storage().reader(&built.index, &[], shape);
+    // Queries use the replaced leaves until the commit, so both must fit.
+    let has_room = reader.leaf_bytes() <= shared.cache.codes_room_bytes() / 2;
+    if shared.bucket.kind() == StoreKind::Http
+        && replaces_resident_leaves
+        && has_room
+        && let Err(error) = reader.make_resident_ahead().await
+    {
+        let error = error.chain();
+        tracing::debug!(namespace = %namespace.name, error, "new vector index is not cached");
     }
 }
 

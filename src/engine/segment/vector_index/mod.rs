@@ -380,7 +380,17 @@ impl VectorIndexReader {
 
     /// Like `load_leaves`, whether or not it is due. Returns whether they are resident.
     pub(crate) async fn make_resident(&self) -> Result<bool> {
-        let Some(leaves) = self.open().await?.leaves else {
+        self.keep_resident(self.open().await?.leaves).await
+    }
+
+    /// Like `make_resident`, for an index that is not committed yet, and so has no members to open.
+    pub(crate) async fn make_resident_ahead(&self) -> Result<bool> {
+        self.keep_resident(self.open_directory().await?.0.clone())
+            .await
+    }
+
+    async fn keep_resident(&self, leaves: Option<Arc<Leaves>>) -> Result<bool> {
+        let Some(leaves) = leaves else {
             return Ok(false);
         };
         let IndexStorage { cache, compute, .. } = &self.0.storage;

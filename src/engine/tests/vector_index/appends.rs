@@ -1,6 +1,8 @@
 //! Rows that are appended to an index: beside deletes, merges, damage and faults, and until its room is used up.
 
 use super::*;
+use crate::store::StoreKind;
+use crate::store::dated::DatedBucket;
 
 fn n_appends(engine: &Engine) -> u64 {
     engine.shared.metrics.index_build.appends_total.get()
@@ -145,5 +147,23 @@ async fn fault_at_each_create_of_an_append_leaves_right_answers_and_no_garbage()
             assert_no_garbage(&engine, &bucket, &case).await;
             assert_finds_each(&server(&bucket, 3, manual()), &[0, 899, 1_049], &case).await;
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn index_that_replaces_a_resident_one_on_a_remote_store_is_resident_at_its_commit() {
+    for is_resident in [true, false] {
+        let bucket = DatedBucket::new(memory(), StoreKind::Http, 1_700_000_000_000);
+        let engine = indexed(&(Arc::new(bucket) as Arc<dyn Bucket>), 900).await;
+        merge(&engine).await;
+        let index = async || view(&engine).await.vector_indexes[0].clone();
+        if is_resident {
+            assert!(index().await.make_resident().await.expect("a load"));
+        }
+        add_segment(&engine, 900..1_050).await;
+        build(&engine).await;
+        assert_eq!(n_appends(&engine), 1);
+        assert_eq!(index().await.resident_leaves().is_some(), is_resident);
+        assert_finds_each(&engine, &Vec::from_iter(850..1_050), "appended").await;
     }
 }
