@@ -312,6 +312,7 @@ impl BlockCache {
                 self.0.memory.insert(key, block);
             }
         }
+        self.observe_used_bytes();
     }
 
     /// Returns the size of the blocks that the ranges overlap and that are not in memory.

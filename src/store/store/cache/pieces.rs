@@ -275,7 +275,7 @@ impl BlockCache {
     }
 
     /// Updates the gauge, which locks every shard.
-    fn observe_used_bytes(&self) {
+    pub(super) fn observe_used_bytes(&self) {
         let used_bytes = self.0.memory.used_bytes();
         self.0.metrics.used_bytes.set(used_bytes as i64);
     }

@@ -25,6 +25,8 @@ async fn blocks_borrow_the_memory_of_values_until_those_need_it() {
     let large_file = file("seg/b.idx", &bytes);
     cache.take_blocks(&large_file, 0, &bytes);
     assert!(cache.used_bytes() > TOTAL_BYTES / 10 * 9);
+    let reported_bytes = setup.metrics.cache.used_bytes.get();
+    assert_eq!(reported_bytes as u64, cache.used_bytes());
     let mut value_bytes = 0;
     for n in 0..16 {
         let key: Arc<str> = format!("value {n}").into();
