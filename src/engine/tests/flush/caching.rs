@@ -51,7 +51,7 @@ async fn flush_that_began_before_an_erasure_emptied_the_caches_does_not_fill_the
     let upload = faults.pause(Point::BeforeCreate, ".parquet");
     let empty_caches = async {
         upload.reached().await;
-        engine.clear_caches_if_due(1).await.expect("empty caches");
+        engine.shared.clear_caches().await.expect("empty caches");
         upload.release();
     };
     tokio::join!(flush(&engine), empty_caches);
