@@ -15,6 +15,7 @@ use crate::namespace::{Namespace, SEARCHED_WITHIN_MS, SegmentDeletes, View};
 use crate::runtime::{FailPoint, JobClaim, failpoint};
 use crate::segment::{SegmentFile, TwoThreadExecutor};
 use crate::store::{Ownership, StoreKind, create_once};
+use crate::types::limits::FILE_BLOCK_BYTES;
 use crate::types::{NamespaceId, ObjectRef, WalSeq};
 
 /// The memory that sealing takes beside the rows, as a multiple of them: a sorted copy, and the files.
@@ -22,6 +23,9 @@ pub(crate) const SEAL_MEMORY_FACTOR: u64 = 2;
 
 /// A new segment that evicts other blocks may have this fraction of what one scan may cache.
 const SCAN_SHARE_DIVISOR: u64 = 2;
+
+/// Bytes that are verified and copied into the cache between two yields: whole blocks.
+const COPY_STEP_BYTES: usize = 16 * FILE_BLOCK_BYTES as usize;
 
 /// Seals the rows of a view's tail. Returns `None` if it has no live rows.
 pub(crate) async fn seal_tail(
@@ -94,17 +98,39 @@ pub(super) async fn upload_and_cache_segment(
         (SegmentFile::Documents, sealed_segment.parquet.clone()),
     ];
     let segment = upload_segment(namespace, claim, segment_number, sealed_segment, point).await?;
-    if is_worth_caching(namespace, &segment) && !namespace.shared.has_cleared_since(began_ms) {
-        let reader = namespace.shared.reader(&Arc::new(segment.clone()));
-        for (file, contents) in files {
-            if let Err(error) = reader.warm_from(file, &contents).await {
-                let error = error.chain();
-                tracing::debug!(namespace = %namespace.name, error, "new segment is not cached");
-                break;
-            }
-        }
+    if is_worth_caching(namespace, &segment)
+        && !namespace.shared.has_cleared_since(began_ms)
+        && let Err(error) = cache_segment(namespace, &segment, files, began_ms).await
+    {
+        let error = error.chain();
+        tracing::debug!(namespace = %namespace.name, error, "new segment is not cached");
     }
     Ok(segment)
+}
+
+/// Copies the files into the cache in steps, and stops once the caches have been emptied.
+async fn cache_segment(
+    namespace: &Namespace,
+    segment: &Segment,
+    files: [(SegmentFile, Bytes); 2],
+    began_ms: u64,
+) -> Result<()> {
+    let shared = &namespace.shared;
+    let reader = shared.reader(&Arc::new(segment.clone()));
+    for (file, contents) in files {
+        // Reads the footer, so it must not hold the lock.
+        let cached_file = reader.cached_file(file).await?;
+        for start in (0..contents.len()).step_by(COPY_STEP_BYTES) {
+            let Some(clearing_lock) = shared.lock_unless_cleared_since(began_ms).await else {
+                return Ok(());
+            };
+            let part = contents.slice(start..contents.len().min(start + COPY_STEP_BYTES));
+            shared.cache.take_blocks(&cached_file, start as u64, &part);
+            drop(clearing_lock);
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(())
 }
 
 fn is_worth_caching(namespace: &Namespace, segment: &Segment) -> bool {

@@ -3,23 +3,18 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::reader::{OpenSegment, SegmentReader};
 use super::vector_index::VectorIndexReader;
 use crate::error::Result;
 use crate::store::cache::{Admission, BlockCache, CachedFile};
-use crate::types::limits::FILE_BLOCK_BYTES;
 
 /// Bytes per request.
 pub(crate) const PART_BYTES: u64 = 4 << 20;
 
 /// Parts in flight; low, to leave permits for queries.
 pub(crate) const PART_CONCURRENCY: usize = 4;
-
-/// Bytes that are verified and copied between two yields: whole blocks.
-const COPY_STEP_BYTES: usize = 16 * FILE_BLOCK_BYTES as usize;
 
 /// A segment file: index or documents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,16 +75,9 @@ impl SegmentReader {
             .await
     }
 
-    /// Caches a file that this server has just uploaded. Errors: as `footer`. Cancel safe.
-    pub(crate) async fn warm_from(&self, file: SegmentFile, contents: &Bytes) -> Result<()> {
-        let files = self.open_cached().await?;
-        for start in (0..contents.len()).step_by(COPY_STEP_BYTES) {
-            let part = contents.slice(start..contents.len().min(start + COPY_STEP_BYTES));
-            self.cache()
-                .take_blocks(files.file(file), start as u64, &part);
-            tokio::task::yield_now().await;
-        }
-        Ok(())
+    /// A file as the cache knows it. Errors: as `footer`. Cancel safe.
+    pub(crate) async fn cached_file(&self, file: SegmentFile) -> Result<Arc<CachedFile>> {
+        Ok(Arc::clone(self.open_cached().await?.file(file)))
     }
 
     /// Reads a range of a file into the cache. Errors: as `footer`, and from the cache. Cancel safe.

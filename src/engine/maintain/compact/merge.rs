@@ -33,6 +33,7 @@ pub(super) async fn run_claimed_compaction(
     view: &Arc<View>,
     job: &Job,
 ) -> Result<u64> {
+    let began_ms = namespace.shared.clock.monotonic_ms();
     let mut inputs = Vec::with_capacity(job.inputs.len());
     for id in &job.inputs {
         let segment = view.state.segment(*id);
@@ -40,7 +41,6 @@ pub(super) async fn run_claimed_compaction(
         inputs.push(open_input(namespace, segment).await?);
     }
     let mut outputs: Vec<OutputSegment> = Vec::new();
-    let began_ms = namespace.shared.clock.monotonic_ms();
     let read_bytes: u64 = inputs.iter().map(|input| input.segment.parquet.bytes).sum();
     let mut moved_bytes = 0;
     let planned_outputs = plan_outputs(namespace, &inputs).await?;

@@ -60,8 +60,9 @@ pub(super) async fn build_claimed(
     }
 }
 
-/// Makes the leaves of a new index on a remote store resident, if those that it replaces are. After the commit, every query would
-/// read its leaves one by one, and these requests would hold up the load that ends them.
+/// Loads the leaves of a new index from a remote store before the commit, if the replaced index has resident leaves.
+///
+/// Otherwise each query after the commit would read single leaves, and those many requests would delay the load of the whole index.
 #[boxed]
 async fn load_ahead(
     namespace: &Namespace,

@@ -4,6 +4,8 @@
 
 use std::sync::atomic::Ordering;
 
+use tokio::sync::MutexGuard;
+
 use super::NodeState;
 use crate::error::Result;
 use crate::store::cache::ClearStamp;
@@ -34,6 +36,15 @@ impl NodeState {
     /// Whether the caches were emptied at this monotonic time or later.
     pub(crate) fn has_cleared_since(&self, monotonic_ms: u64) -> bool {
         monotonic_ms < self.cleared_before_ms.load(Ordering::Acquire)
+    }
+
+    /// Keeps the caches from being emptied while the guard lives. Returns `None` if they were emptied at this monotonic time or later.
+    pub(crate) async fn lock_unless_cleared_since(
+        &self,
+        monotonic_ms: u64,
+    ) -> Option<MutexGuard<'_, ClearStamp>> {
+        let guard = self.cache_stamp.lock().await;
+        (!self.has_cleared_since(monotonic_ms)).then_some(guard)
     }
 
     async fn clear(&self, erasure: u64) -> Result<ClearStamp> {

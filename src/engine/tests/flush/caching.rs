@@ -43,17 +43,23 @@ async fn flushes_and_merges_cache_their_segments_only_while_a_remote_namespace_i
 
 #[tokio::test]
 async fn flush_that_began_before_an_erasure_emptied_the_caches_does_not_fill_them_again() {
-    let bucket = DatedBucket::new(memory(), StoreKind::Http, 1_700_000_000_000);
-    let faults = Arc::new(FaultLayer::scripted(Arc::new(bucket), []));
-    let engine = engine_on(Arc::clone(&faults) as Arc<dyn Bucket>, 1);
-    write(&engine, upsert((0..500).map(|id| (id, id)))).await;
-    ask(&engine, nearest(3)).await;
-    let upload = faults.pause(Point::BeforeCreate, ".parquet");
-    let empty_caches = async {
-        upload.reached().await;
-        engine.shared.clear_caches().await.expect("empty caches");
-        upload.release();
-    };
-    tokio::join!(flush(&engine), empty_caches);
-    assert!(!is_newest_segment_cached(&engine).await);
+    // The copy into the cache begins with a read of the footer.
+    for (point, key_ending) in [
+        (Point::BeforeCreate, ".parquet"),
+        (Point::BeforeGet, ".idx"),
+    ] {
+        let bucket = DatedBucket::new(memory(), StoreKind::Http, 1_700_000_000_000);
+        let faults = Arc::new(FaultLayer::scripted(Arc::new(bucket), []));
+        let engine = engine_on(Arc::clone(&faults) as Arc<dyn Bucket>, 1);
+        write(&engine, upsert((0..500).map(|id| (id, id)))).await;
+        ask(&engine, nearest(3)).await;
+        let pause = faults.pause(point, key_ending);
+        let empty_caches = async {
+            pause.reached().await;
+            engine.shared.clear_caches().await.expect("empty caches");
+            pause.release();
+        };
+        tokio::join!(flush(&engine), empty_caches);
+        assert!(!is_newest_segment_cached(&engine).await, "{point:?}");
+    }
 }
