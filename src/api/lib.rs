@@ -47,19 +47,8 @@
 #[doc(hidden)]
 pub mod access;
 #[doc(hidden)]
-pub mod chunks;
-#[doc(hidden)]
-pub mod documents;
-#[doc(hidden)]
 pub mod files;
 pub mod import;
-#[cfg(feature = "qdrant")]
-#[doc(hidden)]
-#[expect(
-    missing_debug_implementations,
-    reason = "requests hold documents, which must stay out of logs"
-)]
-pub mod qdrant;
 mod service;
 #[doc(hidden)]
 pub mod tenancy;

@@ -17,6 +17,8 @@ const CRATE_ROOTS: &[&str] = &[
     "src/core/lib.rs",
     "src/engine/lib.rs",
     "src/api/lib.rs",
+    "src/qdrant/lib.rs",
+    "src/documents/lib.rs",
     "src/server/lib.rs",
     "src/server/main.rs",
     "src/python/lib.rs",

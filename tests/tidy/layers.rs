@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::syntax::{code_only, declarations, inherent_impls, line_of, paths, split_tests, words};
-use super::tree::{self, Tree, crate_of, is_example, is_shipped, is_test_file, module_of};
+use super::tree::{
+    self, APPLICATIONS, Tree, crate_of, is_example, is_shipped, is_test_file, module_of,
+};
 
 /// Modules from the bottom up, and their allowed imports. Modules of the same row may not import each other.
 #[rustfmt::skip]
@@ -48,22 +50,21 @@ const LAYERS: &[(&str, &str)] = &[
     // Service. `files` needs `format` to import segment files. `wire` needs `runtime` for the memory meter, `rows` for stored JSON, and
     // `text` for highlights.
     ("files",            "BASE rows format"),
-    ("chunks",           "BASE rows models"),
-    ("documents",        "BASE files chunks"),
     ("access",           "BASE config runtime store filter format fleet"),
     ("tenancy",          "BASE config runtime store query format engine access"),
     ("wire",             "BASE config runtime models rows text filter query format fleet engine files access tenancy"),
     ("import",           "BASE config runtime query engine db files tenancy wire"),
     ("service",          "BASE ENGINE config telemetry runtime models query format fleet access tenancy wire import"),
-    ("qdrant",           "BASE runtime rows text query engine tenancy wire service"),
+    // Applications, whose manifests list their imports
+    ("APPLICATIONS",     ""),
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
-    ("mcp",              "BASE config telemetry chunks tenancy wire service"),
+    ("mcp",              "BASE config telemetry documents tenancy wire service"),
     ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service qdrant mcp"),
     ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service qdrant http"),
-    ("cli",              "CORE IO STORAGE ENGINE API qdrant observability mcp http grpc"),
+    ("cli",              "CORE IO STORAGE ENGINE API APPLICATIONS observability mcp http grpc"),
     // Python
-    ("binding",          "BASE config runtime models query engine files chunks documents tenancy wire import service observability http cli"),
+    ("binding",          "BASE config runtime models query engine files documents tenancy wire import service observability http cli"),
 ];
 
 /// Abbreviations for sets of modules in [`LAYERS`].
@@ -74,7 +75,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("IO",      "config telemetry runtime store models"),
     ("STORAGE", "wal manifest segment"),
     ("ENGINE",  "engine background node db"),
-    ("API",     "files chunks documents access tenancy wire import service"),
+    ("API",     "files access tenancy wire import service"),
 ];
 
 /// The first segments of paths that start at the root of one of our crates.
@@ -92,6 +93,7 @@ const CRATE_ROOTS: &[&str] = &[
 /// The modules in a list of modules and groups.
 fn expand(names: &str) -> Vec<&str> {
     let members = |name| match GROUPS.iter().find(|(group, _)| *group == name) {
+        _ if name == "APPLICATIONS" => APPLICATIONS.to_vec(),
         Some((_, members)) => expand(members),
         None => vec![name],
     };
@@ -111,6 +113,9 @@ pub(crate) fn check_imports(path: &str, text: &str) -> Vec<String> {
     let Some(module) = module_of(path).filter(|module| !is_root(module)) else {
         return Vec::new();
     };
+    if APPLICATIONS.contains(&module) {
+        return Vec::new();
+    }
     let Some(layer) = layer_of(module) else {
         return vec![format!(
             "{path}: `{module}` has no layer: add it to the table"
@@ -189,6 +194,11 @@ fn named_modules<'a>(path: &str, code: &'a str) -> Vec<(&'a str, usize)> {
                 };
                 found.push((module, line_of(code, at)));
             }
+        }
+    }
+    for &application in APPLICATIONS {
+        for at in words(code, &format!("elacsym_{application}")) {
+            found.push((application, line_of(code, at)));
         }
     }
     for at in words(code, "super") {
@@ -336,6 +346,13 @@ fn import_lint_assigns_root_types_of_the_api_crate_to_the_service_module() {
     );
     let text = "use crate::Tenant;\n";
     assert_eq!(check_imports("src/api/wire/mod.rs", text).len(), 1);
+}
+
+#[test]
+fn lint_reports_an_adapter_that_imports_an_application_outside_its_row() {
+    let text = "use elacsym_documents::DocumentReader;\n";
+    assert_eq!(check_imports("src/server/http/mod.rs", text).len(), 1);
+    assert_eq!(check_imports("src/server/cli/mod.rs", text), [""; 0]);
 }
 
 #[test]

@@ -62,10 +62,15 @@ pub(crate) fn crate_of(path: &str) -> Option<&str> {
     Some(path.strip_prefix("src/")?.split_once('/')?.0)
 }
 
-/// The top-level module that a file belongs to: `wal` for `src/engine/wal/append.rs`. The crate `vector` is one module.
+/// The crates that use the engine without being part of it. Cargo checks their imports.
+pub(crate) const APPLICATIONS: &[&str] = &["documents", "qdrant"];
+
+/// The top-level module that a file belongs to: `wal` for `src/engine/wal/append.rs`. The crate `vector` is one module, and so is
+/// each application.
 pub(crate) fn module_of(path: &str) -> Option<&str> {
-    if crate_of(path) == Some("vector") {
-        return Some("vector");
+    let crate_name = crate_of(path)?;
+    if crate_name == "vector" || APPLICATIONS.contains(&crate_name) {
+        return Some(crate_name);
     }
     let name = path.strip_prefix("src/")?.split('/').nth(1)?;
     Some(name.trim_end_matches(".rs"))

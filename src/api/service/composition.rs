@@ -9,24 +9,24 @@ use crate::tenancy::check_batch;
 
 impl Caller {
     /// A meter of up to `limit_bytes` of the caller's memory budget.
-    pub(crate) fn meter(&self, limit_bytes: u64) -> Meter {
+    pub fn meter(&self, limit_bytes: u64) -> Meter {
         Meter::new(self.budget(), 0, limit_bytes)
     }
 }
 
 impl Tenant {
     /// The quota of rows in a result.
-    pub(crate) fn max_results(&self) -> Option<u64> {
+    pub fn max_results(&self) -> Option<u64> {
         self.quotas().max_results_per_query
     }
 
     /// Checks the number of documents that all writes of the request name together. Errors: `QuotaExceeded`.
-    pub(crate) fn check_batch_size(&self, n_documents: usize) -> Result<()> {
+    pub fn check_batch_size(&self, n_documents: usize) -> Result<()> {
         check_batch(self.quotas(), n_documents as u64)
     }
 
     /// Raises the number of requests that this one counts as in the rate limit. Errors: `QuotaExceeded`.
-    pub(crate) fn raise_request_count(&self, n_counted: usize, n_requests: usize) -> Result<()> {
+    pub fn raise_request_count(&self, n_counted: usize, n_requests: usize) -> Result<()> {
         let tenancy = self.caller().service().tenancy();
         let rate = tenancy.take_more_tokens(
             self.name(),
@@ -38,7 +38,7 @@ impl Tenant {
     }
 
     /// Runs work on `n_bytes` of data: on the compute pool within the tenant's share, unless it is small. Cancel safe.
-    pub(crate) async fn compute<T: Send + 'static>(
+    pub async fn compute<T: Send + 'static>(
         &self,
         n_bytes: u64,
         work: impl FnOnce() -> Result<T> + Send + 'static,

@@ -9,7 +9,6 @@ mod action;
 mod admin;
 mod aliases;
 mod caller;
-#[cfg(feature = "qdrant")]
 mod composition;
 mod distributed;
 mod embedded;

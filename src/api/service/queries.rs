@@ -49,10 +49,8 @@ impl Tenant {
         })
     }
 
-    pub(crate) fn query_in_place<'a>(
-        &'a self,
-        request: &'a mut QueryRequest,
-    ) -> Call<'a, QueryResponse> {
+    /// Like [`Self::query`], without a copy of the request, which it may change.
+    pub fn query_in_place<'a>(&'a self, request: &'a mut QueryRequest) -> Call<'a, QueryResponse> {
         self.perform(Action::Read, async move {
             if let Some(successor) = self.await_position(request).await? {
                 return successor.query_in_place(request).await;

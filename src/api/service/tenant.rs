@@ -125,7 +125,8 @@ impl Tenant {
         &self.admission.name
     }
 
-    pub(crate) fn alias(&self) -> Option<&NamespaceName> {
+    /// The alias by which the request has named the namespace, if any.
+    pub fn alias(&self) -> Option<&NamespaceName> {
         self.admission.alias.as_ref()
     }
 

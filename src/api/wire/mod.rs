@@ -10,7 +10,7 @@ mod encryption;
 pub mod history;
 pub mod iceberg;
 pub mod idempotency;
-pub(crate) mod json;
+pub mod json;
 pub mod namespace;
 pub mod operation;
 pub mod parameters;

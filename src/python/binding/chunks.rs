@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use elacsym::error::{Error, Result};
 use elacsym::models::{InputGauge, UnreadTexts};
-use elacsym_api::chunks::{self, ChunkSizes, Document, row};
-use elacsym_api::documents::{Converter, DocumentKind, DocumentReader};
 use elacsym_api::wire::namespace::embeddings::ModelInput;
+use elacsym_documents::chunks::{self, ChunkSizes, Document, row};
+use elacsym_documents::{Converter, DocumentKind, DocumentReader};
 use pyo3::prelude::*;
 use serde_json::json;
 

@@ -43,5 +43,5 @@ pub(super) fn command() -> Vec<OsString> {
 }
 
 pub(super) fn run(args: &ChildArgs) -> Result<()> {
-    elacsym_api::documents::run_child(&args.extension, args.seconds, args.encoding.as_deref())
+    elacsym_documents::run_child(&args.extension, args.seconds, args.encoding.as_deref())
 }

@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use console::style;
-use elacsym_api::chunks::row::{HEADINGS, HIGHLIGHTS, LINE, PAGE, SOURCE, TITLE};
-use elacsym_api::documents::DocumentKind;
+use elacsym_documents::DocumentKind;
+use elacsym_documents::chunks::row::{HEADINGS, HIGHLIGHTS, LINE, PAGE, SOURCE, TITLE};
 use serde_json::Value;
 
 /// Characters of an excerpt, and those before the first match of a long sentence.

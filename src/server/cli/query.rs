@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use clap::{Args, ValueEnum};
-use elacsym_api::chunks::row::{self, HIGHLIGHTS, SHOWN_PER_FILE, SOURCE};
+use elacsym_documents::chunks::row::{self, HIGHLIGHTS, SHOWN_PER_FILE, SOURCE};
 use serde_json::{Value, json};
 
 use super::client::{Client, NamespaceCall, TargetArgs, with_client};

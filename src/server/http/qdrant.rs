@@ -7,8 +7,8 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use axum::{Json, Router};
-use elacsym_api::qdrant::{self, Form, Matrix, Operation, Reply as Results, UpdateKind};
 use elacsym_api::{Action, Caller, Payload, Service, Tenant};
+use elacsym_qdrant::{self as qdrant, Form, Matrix, Operation, Reply as Results, UpdateKind};
 use serde_json::{Value, json};
 
 use super::authorize::{ANONYMOUS_BYTES_MAX, describe_rate, refuse};

@@ -1,11 +1,11 @@
 //! The tools that read.
 
-use elacsym_api::chunks::row::{self, BOOKKEEPING, HIGHLIGHTS, SHOWN_PER_FILE, SOURCE};
 use elacsym_api::wire::namespace::metadata::{list_view, parse_list};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::body::parse_query;
 use elacsym_api::wire::query::views::parse_tree;
 use elacsym_api::{Action, Caller, Tenant};
+use elacsym_documents::chunks::row::{self, BOOKKEEPING, HIGHLIGHTS, SHOWN_PER_FILE, SOURCE};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};

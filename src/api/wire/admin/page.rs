@@ -10,8 +10,8 @@ const PAGE_SIZE_MAX: usize = 1_000;
 /// A request for a page of keys, tenants or the audit log.
 #[derive(Debug, Clone)]
 pub struct Page {
-    pub(crate) cursor: Option<String>,
-    pub(crate) size: usize,
+    pub cursor: Option<String>,
+    pub size: usize,
 }
 
 impl Page {

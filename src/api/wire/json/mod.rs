@@ -5,6 +5,6 @@ pub(crate) mod escapes;
 pub(crate) mod fields;
 pub(crate) mod numbers;
 pub(crate) mod other_names;
-pub(crate) mod reader;
+pub mod reader;
 pub(crate) mod syntax;
 pub(crate) mod value;

@@ -493,7 +493,7 @@ pub(crate) fn duplicate_field_error(name: &str) -> Error {
 }
 
 /// Parses a body that must be an object, also charging for its typed form. Errors: as [`parse`].
-pub(crate) fn parse_object(body: &[u8], meter: &Meter) -> Result<Map<String, Value>> {
+pub fn parse_object(body: &[u8], meter: &Meter) -> Result<Map<String, Value>> {
     let scope = Scope::new(meter);
     let tree = parse(body, &scope, AnyValue(&scope))?;
     meter.charge(TYPED_SIZE_FACTOR * meter.charged())?;
@@ -502,8 +502,7 @@ pub(crate) fn parse_object(body: &[u8], meter: &Meter) -> Result<Map<String, Val
 
 /// Like [`parse_object`], for a body of many small objects whose typed form keeps only their entries, in lists. The spare room
 /// in the tree's maps, which is most of such a tree, is charged only once.
-#[cfg(any(test, feature = "qdrant"))]
-pub(crate) fn parse_object_of_records(body: &[u8], meter: &Meter) -> Result<Map<String, Value>> {
+pub fn parse_object_of_records(body: &[u8], meter: &Meter) -> Result<Map<String, Value>> {
     let scope = Scope::new(meter);
     let tree = parse(body, &scope, AnyValue(&scope))?;
     let spare_bytes = scope.spare_node_bytes.get() as u64;

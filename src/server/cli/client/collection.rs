@@ -1,7 +1,7 @@
 //! The calls of Qdrant's API that an import makes.
 
-use elacsym_api::qdrant::{Operation, Request, UpdateKind};
 use elacsym_api::{Action, Caller};
+use elacsym_qdrant::{Operation, Request, UpdateKind};
 use reqwest::Method;
 use serde_json::Value;
 

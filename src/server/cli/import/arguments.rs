@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use elacsym_api::documents::{Converter, DocumentReader};
 use elacsym_api::import::format_of_path;
+use elacsym_documents::{Converter, DocumentReader};
 use serde_json::{Map, Value, json};
 
 use super::input::Input;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use elacsym_api::chunks::row::{
+use elacsym_documents::chunks::row::{
     self, BOOKKEEPING, CHUNK, CHUNK_COUNT, DEFINED_WORDS, DIGEST, HEADINGS, LINE, PAGE, ROOT,
     SEARCHED_PROPERTIES, SOURCE, TEXT_DIGEST, TITLE,
 };
-use elacsym_api::chunks::{FrontMatter, Property, PropertyType};
+use elacsym_documents::chunks::{FrontMatter, Property, PropertyType};
 use serde_json::{Map, Value, json};
 
 use super::arguments::ImportArgs;

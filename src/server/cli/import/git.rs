@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use elacsym_api::chunks::row::TEXT_DIGEST;
+use elacsym_documents::chunks::row::TEXT_DIGEST;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use elacsym_api::documents::DocumentKind;
 use elacsym_api::import::format_of_path;
+use elacsym_documents::DocumentKind;
 
 use super::arguments::ImportArgs;
 use super::listing::{is_project_file, select};

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use elacsym_api::chunks::{ChunkSizes, Chunker, Document, row};
-use elacsym_api::documents::{DocumentKind, DocumentReader};
 use elacsym_api::import::ImportOptions;
 use elacsym_api::wire::namespace::embeddings::ModelInput;
+use elacsym_documents::chunks::{ChunkSizes, Chunker, Document, row};
+use elacsym_documents::{DocumentKind, DocumentReader};
 use tokio::task::block_in_place;
 
 use super::arguments::ImportArgs;

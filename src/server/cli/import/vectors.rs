@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use elacsym_api::chunks::row::TEXT_DIGEST;
+use elacsym_documents::chunks::row::TEXT_DIGEST;
 use serde_json::{Map, Value, json};
 
 use super::destination::{allowed_rows, call, if_readable};

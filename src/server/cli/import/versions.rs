@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use elacsym_api::documents::{Content, DocumentReader};
+use elacsym_documents::{Content, DocumentReader};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::Result;

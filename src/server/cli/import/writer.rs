@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use elacsym_api::chunks::row::{CHUNK_COUNT, ROOT};
+use elacsym_documents::chunks::row::{CHUNK_COUNT, ROOT};
 use futures::StreamExt;
 use serde_json::{Map, Value, json};
 

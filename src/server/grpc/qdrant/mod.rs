@@ -12,7 +12,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
 use elacsym_api::Service;
-use elacsym_api::qdrant::{self, Form, Matrix, Operation, Reply as Results, UpdateKind};
+use elacsym_qdrant::{self as qdrant, Form, Matrix, Operation, Reply as Results, UpdateKind};
 use serde_json::Value;
 
 use super::dispatch::{observe, router_for, whole_response};

@@ -1,0 +1,80 @@
+//! The child process that reads one file, so that a crash, a loop or a flood of memory costs only that file.
+
+use std::io::{self, Read, Write};
+
+use serde::{Deserialize, Serialize};
+
+#[cfg(feature = "formats")]
+use super::formats::read;
+use super::kind::DocumentKind;
+use crate::chunks::Document;
+use crate::error::{Error, Result};
+
+/// Maximum memory of the child, bytes.
+pub(super) const MEMORY_BYTES_MAX: u64 = 2 << 30;
+
+/// The reason why a file has no text.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Refusal {
+    /// A PDF whose pages are pictures.
+    Scan,
+    Locked,
+    Other(String),
+}
+
+#[cfg(not(feature = "formats"))]
+fn read(format: super::kind::ReadFormat, _: Vec<u8>, _: Option<&str>) -> Result<Document, Refusal> {
+    Err(Refusal::Other(format!(
+        "this build cannot read `.{}` files: build Elacsym with the Cargo feature `documents`, or name a program (`convert`)",
+        format.extension()
+    )))
+}
+
+/// Reads a file with this extension from standard input, and prints the outcome for the parent.
+///
+/// Errors: `InvalidRequest` for the extension; `Unavailable`.
+pub fn run_child(extension: &str, seconds: u64, encoding: Option<&str>) -> Result<()> {
+    let Some(DocumentKind::Read(format)) = DocumentKind::of_extension(extension) else {
+        return Err(Error::invalid(format!(
+            "expected the extension of a document, found `{extension}`"
+        )));
+    };
+    let run = || {
+        set_limits(seconds)?;
+        let mut bytes = Vec::new();
+        io::stdin().read_to_end(&mut bytes)?;
+        let outcome: Result<Document, Refusal> = read(format, bytes, encoding);
+        let mut output = io::stdout().lock();
+        output.write_all(&serde_json::to_vec(&outcome)?)?;
+        output.flush()
+    };
+    run().map_err(|error| Error::unavailable("cannot pass on the file").with_source(error))
+}
+
+/// The limit of CPU time ends a child whose parent was killed.
+#[cfg(unix)]
+fn set_limits(seconds: u64) -> io::Result<()> {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let lower = |resource: Resource, limit: u64| {
+        let limit = getrlimit(resource)
+            .current
+            .map_or(limit, |current| current.min(limit));
+        let limits = Rlimit {
+            current: Some(limit),
+            maximum: Some(limit),
+        };
+        setrlimit(resource, limits)
+    };
+    lower(Resource::Core, 0)?;
+    lower(Resource::Cpu, seconds.saturating_add(1))?;
+    // Only Linux counts mapped memory as data.
+    if cfg!(target_os = "linux") {
+        lower(Resource::Data, MEMORY_BYTES_MAX)?;
+    }
+    Ok(())
+}
+
+#[cfg(not(unix))]
+fn set_limits(_: u64) -> io::Result<()> {
+    Ok(())
+}
