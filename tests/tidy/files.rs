@@ -19,6 +19,7 @@ const CRATE_ROOTS: &[&str] = &[
     "src/api/lib.rs",
     "src/qdrant/lib.rs",
     "src/documents/lib.rs",
+    "src/client/lib.rs",
     "src/server/lib.rs",
     "src/server/main.rs",
     "src/python/lib.rs",

@@ -60,7 +60,7 @@ const LAYERS: &[(&str, &str)] = &[
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
     ("mcp",              "BASE config telemetry documents tenancy wire service"),
-    ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service qdrant mcp"),
+    ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service client qdrant mcp"),
     ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service qdrant http"),
     ("cli",              "CORE IO STORAGE ENGINE API APPLICATIONS observability mcp http grpc"),
     // Python

@@ -1,9 +1,10 @@
 //! `elacsym admin`: API keys, tenants, usage and the audit log. Prints JSON, a line for each item of a list.
 
 use clap::{Args, Subcommand};
+use elacsym_client::{Admin, Pages};
 use serde_json::{Map, Value, json};
 
-use super::client::{Call, OperatorCall, TargetArgs, with_client};
+use super::target::{TargetArgs, with_client};
 use crate::error::{Error, Result};
 
 #[derive(Debug, Args)]
@@ -140,12 +141,6 @@ struct QuotaArgs {
     quotas: Vec<String>,
 }
 
-impl Subject {
-    fn print_response(&self, call: OperatorCall<'_>) -> Result<()> {
-        print_response(&self.target, Call::Operator(call))
-    }
-}
-
 impl QuotaArgs {
     /// The body of a change; `None` if there is none.
     fn body(&self) -> Result<Option<Value>> {
@@ -177,15 +172,13 @@ pub(super) fn admin(args: &AdminArgs) -> Result<()> {
         AdminCommand::Stats {
             target,
             namespace: None,
-        } => print_response(target, Call::Operator(OperatorCall::Totals)),
+        } => print_reply(target, async |admin| admin.totals().await),
         AdminCommand::Stats {
             target,
             namespace: Some(name),
-        } => print_response(target, Call::TenantUsage { name }),
-        AdminCommand::Tiers(target) => print_response(target, Call::Tiers),
-        AdminCommand::Audit(target) => print_pages(target, "entries", |cursor| {
-            OperatorCall::AuditLog { cursor }
-        }),
+        } => print_reply(target, async |admin| admin.usage(name).await),
+        AdminCommand::Tiers(target) => print_reply(target, async |admin| admin.tiers().await),
+        AdminCommand::Audit(target) => print_pages(target, Admin::audit_log),
     }
 }
 
@@ -216,7 +209,7 @@ fn keys(command: &KeyCommand) -> Result<()> {
             if let Some(max) = max_namespaces {
                 body["quotas"] = json!({"max_namespaces": max});
             }
-            print_secret(&key.target, OperatorCall::CreateKey(&body))
+            print_secret(&key.target, async |admin| admin.create_key(&body).await)
         }
         KeyCommand::Quotas { key, tier, quotas } => {
             let body = QuotaArgs {
@@ -224,26 +217,18 @@ fn keys(command: &KeyCommand) -> Result<()> {
                 quotas: quotas.clone(),
             }
             .body()?;
-            let name = key.name.as_str();
-            key.print_response(match &body {
-                Some(body) => OperatorCall::SetKeyQuotas { name, body },
-                None => OperatorCall::KeyQuotas { name },
+            print_reply(&key.target, async |admin| match &body {
+                Some(body) => admin.set_key_quotas(&key.name, body).await,
+                None => admin.key_quotas(&key.name).await,
             })
         }
-        KeyCommand::List(target) => {
-            print_pages(target, "keys", |cursor| OperatorCall::ListKeys { cursor })
+        KeyCommand::List(target) => print_pages(target, Admin::keys),
+        KeyCommand::Rotate { key, grace_seconds } => print_secret(&key.target, async |admin| {
+            admin.rotate_key(&key.name, *grace_seconds).await
+        }),
+        KeyCommand::Revoke(Subject { target, name }) => {
+            print_reply(target, async |admin| admin.revoke_key(name).await)
         }
-        KeyCommand::Rotate { key, grace_seconds } => {
-            let body = json!({"grace_seconds": grace_seconds});
-            print_secret(
-                &key.target,
-                OperatorCall::RotateKey {
-                    name: &key.name,
-                    body: &body,
-                },
-            )
-        }
-        KeyCommand::Revoke(key) => key.print_response(OperatorCall::RevokeKey { name: &key.name }),
     }
 }
 
@@ -256,72 +241,56 @@ fn tenants(command: &TenantCommand) -> Result<()> {
         } => {
             let body =
                 json!({"id": namespace.name, "name": display_name, "quotas": quotas.body()?});
-            namespace.print_response(OperatorCall::CreateTenant(&body))
+            print_reply(&namespace.target, async |admin| {
+                admin.create_tenant(&body).await
+            })
         }
-        TenantCommand::List(target) => print_pages(target, "namespaces", |cursor| {
-            OperatorCall::ListTenants { cursor }
-        }),
+        TenantCommand::List(target) => print_pages(target, Admin::tenants),
         TenantCommand::Show(Subject { target, name }) => {
-            print_response(target, Call::Tenant { name })
+            print_reply(target, async |admin| admin.tenant(name).await)
         }
         TenantCommand::Quotas { namespace, quotas } => {
             let body = quotas.body()?.ok_or_else(|| {
                 Error::invalid("expected --tier, or quotas such as max_vectors=50000")
             })?;
-            namespace.print_response(OperatorCall::SetQuotas {
-                name: &namespace.name,
-                body: &body,
+            print_reply(&namespace.target, async |admin| {
+                admin.set_quotas(&namespace.name, &body).await
             })
         }
         TenantCommand::Status { namespace, status } => {
-            let body = json!({"status": status});
-            namespace.print_response(OperatorCall::SetStatus {
-                name: &namespace.name,
-                body: &body,
+            print_reply(&namespace.target, async |admin| {
+                admin.set_status(&namespace.name, status).await
             })
         }
-        TenantCommand::Delete(namespace) => namespace.print_response(OperatorCall::DeleteTenant {
-            name: &namespace.name,
-        }),
+        TenantCommand::Delete(Subject { target, name }) => {
+            print_reply(target, async |admin| admin.delete_tenant(name).await)
+        }
     }
 }
 
-fn print_response(target: &TargetArgs, call: Call<'_>) -> Result<()> {
-    let response = with_client(target, async |client| client.call(call).await)?;
-    println!("{response:#}");
+fn print_reply(target: &TargetArgs, call: impl AsyncFnOnce(Admin) -> Result<Value>) -> Result<()> {
+    let reply = with_client(target, async |client| call(client.admin()).await)?;
+    println!("{reply:#}");
     Ok(())
 }
 
 /// Prints only a new secret to standard output, so that a script can capture it.
-fn print_secret(target: &TargetArgs, call: OperatorCall<'_>) -> Result<()> {
-    let key = with_client(target, async |client| {
-        client.call(Call::Operator(call)).await
-    })?;
+fn print_secret(target: &TargetArgs, call: impl AsyncFnOnce(Admin) -> Result<Value>) -> Result<()> {
+    let key = with_client(target, async |client| call(client.admin()).await)?;
     eprintln!("the secret of key {} is shown only once:", key["name"]);
     println!("{}", key["key"].as_str().unwrap_or_default());
     Ok(())
 }
 
-/// Prints the items in `field` of each page of a listing.
-fn print_pages(
-    target: &TargetArgs,
-    field: &str,
-    page_call: impl Fn(&str) -> OperatorCall<'_>,
-) -> Result<()> {
+fn print_pages(target: &TargetArgs, list: fn(&Admin) -> Pages<Value>) -> Result<()> {
     with_client(target, async |client| {
-        let mut cursor = String::new();
-        loop {
-            let page = client.call(Call::Operator(page_call(&cursor))).await?;
-            for item in page[field].as_array().into_iter().flatten() {
-                println!("{item}");
-            }
-            for name in page["skipped"].as_array().into_iter().flatten() {
-                eprintln!("skipped {name}: its encryption key is revoked");
-            }
-            match page["next_cursor"].as_str() {
-                Some(next_cursor) => next_cursor.clone_into(&mut cursor),
-                None => return Ok(()),
+        let mut pages = list(&client.admin());
+        while let Some(page) = pages.next().await? {
+            page.items.iter().for_each(|item| println!("{item}"));
+            for name in page.skipped {
+                eprintln!("skipped {name:?}: its encryption key is revoked");
             }
         }
+        Ok(())
     })
 }

@@ -1,9 +1,9 @@
 //! `elacsym alias`: names that stand for a namespace.
 
 use clap::{Args, Subcommand};
-use serde_json::json;
+use elacsym_client::Client;
 
-use super::client::{Call, Client, TargetArgs, with_client};
+use super::target::{TargetArgs, with_client};
 use crate::error::Result;
 use crate::types::NamespaceName;
 
@@ -55,9 +55,10 @@ async fn run(client: &Client, command: &AliasCommand) -> Result<()> {
             ..
         } => {
             let name = &NamespaceName::parse(alias)?;
-            let body = &json!({"namespace": namespace, "if_namespace": if_namespace});
-            let response = client.call(Call::PutAlias { name, body }).await?;
-            match response["previous_namespace"].as_str() {
+            let alias = client
+                .set_alias(name, namespace, if_namespace.as_deref())
+                .await?;
+            match alias.previous_namespace {
                 Some(previous) => {
                     println!("`{name}` stands for `{namespace}`, and stood for `{previous}`")
                 }
@@ -65,20 +66,16 @@ async fn run(client: &Client, command: &AliasCommand) -> Result<()> {
             }
         }
         AliasCommand::List { .. } => {
-            let mut next_cursor = Some(String::new());
-            while let Some(cursor) = &next_cursor {
-                let page = client.call(Call::ListAliases { cursor }).await?;
-                for alias in page["aliases"].as_array().into_iter().flatten() {
-                    let [name, namespace] = ["name", "namespace"]
-                        .map(|field| alias[field].as_str().unwrap_or_default());
-                    println!("{name}\t{namespace}");
+            let mut pages = client.aliases();
+            while let Some(page) = pages.next().await? {
+                for alias in page.items {
+                    println!("{}\t{}", alias.name, alias.namespace);
                 }
-                next_cursor = page["next_cursor"].as_str().map(str::to_owned);
             }
         }
         AliasCommand::Delete { alias, .. } => {
             let name = &NamespaceName::parse(alias)?;
-            client.call(Call::DeleteAlias { name }).await?;
+            client.delete_alias(name).await?;
             println!("deleted the alias `{name}`");
         }
     }

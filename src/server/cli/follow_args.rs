@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use clap::Args;
 
-use super::client::TargetArgs;
+use super::target::TargetArgs;
 
 #[derive(Debug, Args)]
 #[cfg_attr(

@@ -1,9 +1,10 @@
 //! `elacsym snapshot`, `backup` and `restore`. Each prints the API's response as a line of JSON.
 
 use clap::{Args, Subcommand};
+use elacsym_client::{Backups, Namespace, if_found};
 use serde_json::{Value, json};
 
-use super::client::{Client, NamespaceCall, TargetArgs, with_client};
+use super::target::{TargetArgs, with_client};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::SystemClock;
 use crate::types::id::validate_name;
@@ -124,36 +125,28 @@ pub(super) fn snapshot(args: &SnapshotArgs) -> Result<()> {
     use SnapshotCommand::{Create, Delete, List, Restore};
     let (Create { subject, .. } | List(subject) | Delete { subject, .. } | Restore { subject, .. }) =
         &args.command;
-    // An invalid name must fail before the bucket is opened.
-    NamespaceName::parse(&subject.namespace)?;
-    with_client(&subject.target, async |client| match &args.command {
-        Create { name, .. } => {
-            let body = json!({"name": name.clone().unwrap_or_else(timestamp_name)});
-            subject
-                .print_response(client, NamespaceCall::CreateSnapshot(&body))
-                .await
-        }
-        List(_) => {
-            let listing = subject.call(client, NamespaceCall::ListSnapshots).await?;
-            print_items(&listing["snapshots"]);
-            Ok(())
-        }
-        Delete { name, .. } => {
-            validate_name("snapshot", name)?;
-            subject
-                .print_response(client, NamespaceCall::DeleteSnapshot { name })
-                .await
-        }
-        Restore {
-            name, destination, ..
-        } => {
-            destination.check(client, subject).await?;
-            validate_name("snapshot", name)?;
-            let body = &destination.body();
-            subject
-                .print_response(client, NamespaceCall::RestoreSnapshot { name, body })
-                .await
-        }
+    subject.print_replies(async |namespace| {
+        let reply = match &args.command {
+            Create { name, .. } => {
+                let name = name.clone().unwrap_or_else(timestamp_name);
+                namespace.create_snapshot(&name).await?
+            }
+            List(_) => return namespace.snapshots().await,
+            Delete { name, .. } => {
+                validate_name("snapshot", name)?;
+                namespace.delete_snapshot(name).await?
+            }
+            Restore {
+                name, destination, ..
+            } => {
+                destination.check(namespace).await?;
+                validate_name("snapshot", name)?;
+                namespace
+                    .restore_snapshot(name, &destination.body())
+                    .await?
+            }
+        };
+        Ok(vec![reply])
     })
 }
 
@@ -166,92 +159,84 @@ pub(super) fn backup(args: &BackupArgs) -> Result<()> {
             &repository.subject
         }
     };
-    with_client(&subject.target, async |client| match &args.command {
-        Create { name, to, full, .. } => {
-            let name = name.clone().unwrap_or_else(timestamp_name);
-            let body = json!({"name": name, "destination_url": to, "full": full});
-            subject
-                .print_response(client, NamespaceCall::CreateBackup(&body))
-                .await
-        }
-        List(repository) => {
-            let listing = repository.list(client).await?;
-            print_items(&listing["backups"]);
-            check_readable(&listing, "delete them, or repair their records")
-        }
-        Verify { repository, name } => {
-            let name = repository.resolve_name(client, name.as_deref()).await?;
-            let call = NamespaceCall::VerifyBackup {
-                name: &name,
-                url: repository.from.as_deref(),
-            };
-            subject.print_response(client, call).await
-        }
-        Delete { repository, name } => {
-            validate_name("backup", name)?;
-            let url = repository.from.as_deref();
-            subject
-                .print_response(client, NamespaceCall::DeleteBackup { name, url })
-                .await
-        }
+    subject.print_replies(async |namespace| {
+        let reply = match &args.command {
+            Create { name, to, full, .. } => {
+                let name = name.clone().unwrap_or_else(timestamp_name);
+                namespace.create_backup(&name, to.as_deref(), *full).await?
+            }
+            List(repository) => {
+                let listing = namespace.backups(repository.from.as_deref()).await?;
+                // The readable backups are printed even if the command fails.
+                listing
+                    .backups
+                    .iter()
+                    .for_each(|backup| println!("{backup}"));
+                check_readable(&listing, "delete them, or repair their records")?;
+                return Ok(Vec::new());
+            }
+            Verify { repository, name } => {
+                let name = repository.resolve_name(namespace, name.as_deref()).await?;
+                namespace
+                    .verify_backup(&name, repository.from.as_deref())
+                    .await?
+            }
+            Delete { repository, name } => {
+                validate_name("backup", name)?;
+                namespace
+                    .delete_backup(name, repository.from.as_deref())
+                    .await?
+            }
+        };
+        Ok(vec![reply])
     })
 }
 
 /// Runs `restore`. Errors: the server's error.
 pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
-    let RestoreArgs {
-        repository,
-        name,
-        destination,
-    } = args;
-    let subject = &repository.subject;
-    with_client(&subject.target, async |client| {
-        let name = repository.resolve_name(client, name.as_deref()).await?;
-        destination.check(client, subject).await?;
-        let mut body = destination.body();
+    let repository = &args.repository;
+    repository.subject.print_replies(async |namespace| {
+        let name = repository
+            .resolve_name(namespace, args.name.as_deref())
+            .await?;
+        args.destination.check(namespace).await?;
+        let mut body = args.destination.body();
         body["destination_url"] = json!(repository.from);
-        let call = NamespaceCall::RestoreBackup {
-            name: &name,
-            body: &body,
-        };
-        subject.print_response(client, call).await
+        Ok(vec![namespace.restore_backup(&name, &body).await?])
     })
 }
 
 impl Subject {
-    async fn call(&self, client: &Client, call: NamespaceCall<'_>) -> Result<Value> {
+    /// Makes calls on the namespace, and prints a line for each value that they return.
+    fn print_replies(
+        &self,
+        calls: impl AsyncFnOnce(&Namespace) -> Result<Vec<Value>>,
+    ) -> Result<()> {
+        // An invalid name must fail before the bucket is opened.
         let name = NamespaceName::parse(&self.namespace)?;
-        client.call_namespace(&name, call).await
-    }
-
-    async fn print_response(&self, client: &Client, call: NamespaceCall<'_>) -> Result<()> {
-        let response = self.call(client, call).await?;
-        println!("{response}");
+        let replies = with_client(&self.target, async |client| {
+            calls(&client.namespace(&name)).await
+        })?;
+        replies.iter().for_each(|reply| println!("{reply}"));
         Ok(())
     }
 }
 
 impl Repository {
-    async fn list(&self, client: &Client) -> Result<Value> {
-        let url = self.from.as_deref();
-        self.subject
-            .call(client, NamespaceCall::ListBackups { url })
-            .await
-    }
-
     /// Validates the name of a backup; without one, finds that of the newest.
-    async fn resolve_name(&self, client: &Client, name: Option<&str>) -> Result<String> {
+    async fn resolve_name(&self, namespace: &Namespace, name: Option<&str>) -> Result<String> {
         let name = match name {
             Some(name) => name.to_owned(),
             None => {
-                let listing = self.list(client).await?;
+                let listing = namespace.backups(self.from.as_deref()).await?;
                 check_readable(&listing, "the newest may be among them, so name a backup")?;
-                let newest_backup = listing["backups"]
-                    .as_array()
-                    .and_then(|backups| backups.last()?["name"].as_str());
+                let newest_backup = listing
+                    .backups
+                    .last()
+                    .and_then(|backup| backup["name"].as_str());
                 let message = format!(
                     "namespace `{}` has no backups there: check the name and `--from`",
-                    self.subject.namespace
+                    namespace.name()
                 );
                 newest_backup
                     .ok_or_else(|| Error::new(ErrorKind::NotFound, Code::BackupNotFound, message))?
@@ -264,13 +249,14 @@ impl Repository {
 }
 
 /// Fails if a listing of backups names unreadable ones.
-fn check_readable(listing: &Value, advice: &str) -> Result<()> {
-    match listing.get("unreadable") {
-        Some(names) => Err(Error::corrupted(format!(
-            "the backups {names} cannot be read: {advice}"
-        ))),
-        None => Ok(()),
+fn check_readable(listing: &Backups, advice: &str) -> Result<()> {
+    if listing.unreadable.is_empty() {
+        return Ok(());
     }
+    let names = json!(listing.unreadable);
+    Err(Error::corrupted(format!(
+        "the backups {names} cannot be read: {advice}"
+    )))
 }
 
 impl Destination {
@@ -284,22 +270,19 @@ impl Destination {
     }
 
     /// Refuses to replace a namespace without `--overwrite`.
-    async fn check(&self, client: &Client, subject: &Subject) -> Result<()> {
+    async fn check(&self, namespace: &Namespace) -> Result<()> {
+        let name = namespace.name();
         let has_other_destination = self
             .target
             .as_ref()
-            .is_some_and(|target| *target != subject.namespace);
-        if self.overwrite || has_other_destination {
+            .is_some_and(|target| target != name.as_str());
+        if self.overwrite || has_other_destination || if_found(namespace.schema().await)?.is_none()
+        {
             return Ok(());
         }
-        match subject.call(client, NamespaceCall::Schema).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
-            Ok(_) => Err(Error::invalid(format!(
-                "namespace `{}` exists: pass --overwrite to replace its documents, or --target NAMESPACE",
-                subject.namespace
-            ))),
-        }
+        Err(Error::invalid(format!(
+            "namespace `{name}` exists: pass --overwrite to replace its documents, or --target NAMESPACE"
+        )))
     }
 }
 
@@ -309,10 +292,4 @@ fn timestamp_name() -> String {
         .now()
         .to_rfc3339()
         .replace(['-', ':'], "")
-}
-
-fn print_items(list: &Value) {
-    for item in list.as_array().into_iter().flatten() {
-        println!("{item}");
-    }
 }

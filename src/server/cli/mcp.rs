@@ -1,5 +1,6 @@
 //! `elacsym mcp`: the Model Context Protocol on standard input and output, for a bucket, a server or a folder.
 
+use elacsym_client::Client;
 use rmcp::model::{
     CacheScope, CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock,
     ListToolsResult, PaginatedRequestParams, ResultType, ServerConfig,
@@ -9,10 +10,10 @@ use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::client::{Client, ServerClient, with_client};
 use super::mcp_args::McpArgs;
 use super::mcp_folder::Folder;
 use super::startup;
+use super::target::with_client_and_service;
 use crate::config::McpMode;
 use crate::error::{Error, Result};
 use crate::mcp::{ToolServer, server_info};
@@ -32,16 +33,12 @@ pub(super) fn mcp(args: &McpArgs) -> Result<()> {
     {
         startup::runtime()?.block_on(startup::check_store_exists(&settings.storage.url))?;
     }
-    with_client(&target, async |client| match client {
-        Client::Bucket(bucket) => {
-            offer(
-                ToolServer::new(bucket.caller().await?),
-                client,
-                folder.as_ref(),
-            )
-            .await
+    with_client_and_service(&target, async |client, service| match service {
+        Some(service) => {
+            let tools = ToolServer::new(service.authenticate(None).await?);
+            offer(tools, client, folder.as_ref()).await
         }
-        Client::Server(server) => offer(Relay(server.clone()), client, folder.as_ref()).await,
+        None => offer(Relay(client.clone()), client, folder.as_ref()).await,
     })
 }
 
@@ -72,7 +69,7 @@ async fn serve(handler: impl ServerHandler, work: impl Future<Output = ()> + Sen
 }
 
 /// A handler that passes requests to a server, whose settings and keys then decide on the tools.
-struct Relay(ServerClient);
+struct Relay(Client);
 
 impl Relay {
     /// Returns the server's result or protocol error. Errors: those of the HTTP request.
@@ -82,7 +79,7 @@ impl Relay {
         parameters: Value,
     ) -> Result<Result<T, ErrorData>> {
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters});
-        let mut response = self.0.send_mcp(&request).await?;
+        let mut response = self.0.mcp(&request).await?;
         let outcome = match response.get_mut("error") {
             Some(error) => serde_json::from_value(error.take()).map(Err),
             None => serde_json::from_value(

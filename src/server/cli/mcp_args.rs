@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::client::TargetArgs;
+use super::target::TargetArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct McpArgs {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Parser;
+use elacsym_client::Client;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, ContentBlock, ListToolsResult, PaginatedRequestParams,
     ServerConfig,
@@ -13,9 +14,9 @@ use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::client::{Client, TargetArgs};
 use super::import::{ImportArgs, follow};
 use super::mcp_args::McpArgs;
+use super::target::TargetArgs;
 use crate::config;
 use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;

@@ -10,7 +10,6 @@ mod admin;
 mod aliases;
 mod arguments;
 mod child;
-mod client;
 mod demo;
 mod doctor;
 mod evaluate;
@@ -38,6 +37,7 @@ mod reference;
 mod serve;
 mod serve_args;
 mod startup;
+mod target;
 mod top;
 
 use std::ffi::OsString;

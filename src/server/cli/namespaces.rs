@@ -1,9 +1,9 @@
 //! `elacsym ns`: manages namespaces from a terminal.
 
 use clap::{Args, Subcommand};
-use serde_json::json;
+use elacsym_client::Client;
 
-use super::client::{Call, Client, NamespaceCall, TargetArgs, with_client};
+use super::target::{TargetArgs, with_client};
 use crate::error::Result;
 use crate::types::NamespaceName;
 
@@ -61,59 +61,34 @@ pub(super) fn ns(args: &NsArgs) -> Result<()> {
 }
 
 async fn run(client: &Client, command: &NsCommand) -> Result<()> {
+    let open = |name: &str| NamespaceName::parse(name).map(|name| client.namespace(&name));
     match command {
-        NsCommand::List { prefix, .. } => list(client, prefix).await,
+        NsCommand::List { prefix, .. } => {
+            let mut pages = client.namespaces(prefix);
+            while let Some(page) = pages.next().await? {
+                page.items.iter().for_each(|name| println!("{name}"));
+            }
+        }
         NsCommand::Stats { namespace, .. } => {
-            let name = NamespaceName::parse(namespace)?;
-            let mut metadata = client
-                .call_namespace(&name, NamespaceCall::Metadata)
-                .await?;
-            metadata["stats"] = client.call_namespace(&name, NamespaceCall::Stats).await?;
+            let namespace = open(namespace)?;
+            let mut metadata = namespace.metadata().await?;
+            metadata["stats"] = namespace.stats().await?;
             println!("{metadata:#}");
-            Ok(())
         }
         NsCommand::Branch { source, branch, .. } => {
-            let name = NamespaceName::parse(branch)?;
-            let body = json!({"branch_from_namespace": source});
-            let response = client
-                .call_namespace(&name, NamespaceCall::Branch(&body))
-                .await?;
-            println!(
-                "branched `{branch}` from `{source}`: {} rows",
-                response["rows_affected"]
-            );
-            Ok(())
+            let n_rows = open(branch)?.branch_from(source).await?.rows_affected;
+            println!("branched `{branch}` from `{source}`: {n_rows} rows");
         }
         NsCommand::Delete { namespace, .. } => {
-            let name = NamespaceName::parse(namespace)?;
-            client.call_namespace(&name, NamespaceCall::Delete).await?;
+            open(namespace)?.delete().await?;
             println!(
-                "deleted `{name}`; `elacsym ns undelete {name}` restores it during the undelete period (a day by default)"
+                "deleted `{namespace}`; `elacsym ns undelete {namespace}` restores it during the undelete period (a day by default)"
             );
-            Ok(())
         }
         NsCommand::Undelete { namespace, .. } => {
-            let name = NamespaceName::parse(namespace)?;
-            client
-                .call_namespace(&name, NamespaceCall::Undelete)
-                .await?;
-            println!("restored `{name}`");
-            Ok(())
+            open(namespace)?.undelete().await?;
+            println!("restored `{namespace}`");
         }
     }
-}
-
-async fn list(client: &Client, prefix: &str) -> Result<()> {
-    let mut next_cursor: Option<String> = None;
-    loop {
-        let cursor = next_cursor.as_deref();
-        let page = client.call(Call::ListNamespaces { prefix, cursor }).await?;
-        for namespace in page["namespaces"].as_array().into_iter().flatten() {
-            println!("{}", namespace["id"].as_str().unwrap_or_default());
-        }
-        match page["next_cursor"].as_str() {
-            Some(cursor_text) => next_cursor = Some(cursor_text.to_owned()),
-            None => return Ok(()),
-        }
-    }
+    Ok(())
 }

@@ -3,11 +3,12 @@
 use std::io::IsTerminal;
 
 use clap::{Args, ValueEnum};
+use elacsym_client::{Namespace, QueryReply};
 use elacsym_documents::chunks::row::{self, HIGHLIGHTS, SHOWN_PER_FILE, SOURCE};
 use serde_json::{Value, json};
 
-use super::client::{Client, NamespaceCall, TargetArgs, with_client};
 use super::excerpts;
+use super::target::{TargetArgs, with_client};
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
@@ -53,19 +54,20 @@ enum Output {
 /// Runs `query`: prints each row as a line of JSON, or excerpts of chunks. Errors: the server's error.
 pub(super) fn query(args: &QueryArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
-    let (response, excerpted_attribute) = with_client(&args.target, async |client| {
-        let schema = client.call_namespace(&name, NamespaceCall::Schema).await?;
+    let (mut response, excerpted_attribute) = with_client(&args.target, async |client| {
+        let namespace = client.namespace(&name);
+        let schema = namespace.schema().await?;
         let excerpted_attribute = excerpted_attribute(&name, &schema, args)?;
-        let response = search(client, &name, &schema, excerpted_attribute.is_some(), args).await?;
+        let response = search(&namespace, &schema, excerpted_attribute.is_some(), args).await?;
         Ok((response, excerpted_attribute.map(str::to_owned)))
     })?;
-    let rows = response["rows"].as_array().map_or(&[][..], Vec::as_slice);
+    let rows = response.take_rows()?;
     match excerpted_attribute {
         Some(_) if rows.is_empty() => eprintln!("elacsym: nothing was found"),
-        Some(attribute) => println!("{}", excerpts::render(rows, &attribute)),
+        Some(attribute) => println!("{}", excerpts::render(&rows, &attribute)),
         None => rows.iter().for_each(|row| println!("{row}")),
     }
-    if response["performance"]["embedding_incomplete"] == true {
+    if response.lacks_vectors() {
         eprintln!(
             "elacsym: some documents are not embedded yet, and are found only by their words"
         );
@@ -124,12 +126,11 @@ fn excerpted_attribute<'a>(
 }
 
 async fn search(
-    client: &Client,
-    name: &NamespaceName,
+    namespace: &Namespace,
     schema: &Value,
     is_text: bool,
     args: &QueryArgs,
-) -> Result<Value> {
+) -> Result<QueryReply> {
     let shown =
         attributes(schema).filter(|(name, options)| options["ann"].is_null() && *name != "id");
     let shown: Vec<_> = shown.map(|(name, _)| name).collect();
@@ -142,7 +143,7 @@ async fn search(
         }
         (None, None) => body["rank_by"] = json!(["id", "asc"]),
         (None, Some(text)) => {
-            body["search"] = search_options(name, schema)?;
+            body["search"] = search_options(namespace.name(), schema)?;
             body["search"]["query"] = text.as_str().into();
             if let Some(weight) = args.semantic {
                 body["search"]["semantic"] = weight.into();
@@ -161,7 +162,5 @@ async fn search(
     if !args.also.is_empty() {
         body["namespaces"] = json!(args.also);
     }
-    client
-        .call_namespace(name, NamespaceCall::Query(&body))
-        .await
+    namespace.query(&body).await
 }

@@ -2,7 +2,7 @@
 
 use clap::{Arg, Args, Command, CommandFactory};
 
-use super::client::TargetArgs;
+use super::target::TargetArgs;
 use super::{Cli, SettingsArgs};
 
 const PAGE_PATH: &str = "docs/commands.md";

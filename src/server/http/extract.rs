@@ -37,8 +37,21 @@ impl FromRequestParts<AppState> for Parameters {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Infallible> {
-        Ok(Self::from_query(parts.uri.query().unwrap_or_default()))
+        Ok(match parts.extensions.get::<CommandCall>() {
+            Some(call) => call.parameters.clone(),
+            None => Self::from_query(parts.uri.query().unwrap_or_default()),
+        })
     }
+}
+
+/// The extension of a request that a command makes within its own process.
+///
+/// No other client shares that service, and no work may outlast the command. So only a query has a timeout, and a reply waits for
+/// its operation: a write may have to download a model, and a backup may take hours.
+#[derive(Debug, Clone)]
+pub(super) struct CommandCall {
+    /// The parameters, which for a wide table exceed the 64 KiB of a URI.
+    pub(super) parameters: Parameters,
 }
 
 /// A name that a handler learns, shared with the outer layer so that it is logged even if the handler is cancelled.

@@ -62,7 +62,7 @@ pub use serve::{Listener, serve};
 pub use table::Route;
 pub use tls::Tls;
 
-// The parts that gRPC and the command line share.
+// For programs that embed the server.
 pub use error::status_code;
 
 // gRPC shares these steps of a request.

@@ -8,7 +8,7 @@ use elacsym_api::Service;
 use futures::FutureExt;
 
 use super::error::{self, Problem};
-use super::extract::{LogLabel, StartTime};
+use super::extract::{CommandCall, LogLabel, StartTime};
 use super::permission::Permission;
 use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
@@ -53,6 +53,7 @@ pub(crate) struct Observation<'a> {
     route: &'static str,
     permission: Permission,
     kind: RouteKind,
+    is_from_command: bool,
     pub(crate) namespace: LogLabel,
     /// The name of the caller's key, never the key itself.
     pub(crate) caller: LogLabel,
@@ -78,6 +79,7 @@ impl<'a> Observation<'a> {
             route,
             permission,
             kind,
+            is_from_command: request.extensions().get::<CommandCall>().is_some(),
             namespace: LogLabel::default(),
             caller: LogLabel::default(),
             times: service.new_request_times(),
@@ -103,6 +105,7 @@ impl<'a> Observation<'a> {
         match self.kind {
             // A bulk load lasts as long as its body, which has its own idle timeout.
             RouteKind::Load => u64::MAX,
+            kind if self.is_from_command && kind != RouteKind::Query => u64::MAX,
             _ => self.service.settings().request_timeout_ms,
         }
     }

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::AppState;
 use super::error::{Reply, status_code};
-use super::extract::PathName;
+use super::extract::{CommandCall, PathName};
 use crate::engine::{Operation, OperationOutcome};
 use crate::error::Result;
 use crate::runtime::clock::within_ms;
@@ -40,7 +40,11 @@ impl FromRequestParts<AppState> for Preferences {
         parts: &mut Parts,
         state: &AppState,
     ) -> Result<Self, Self::Rejection> {
-        Ok(Self::new(state, &parts.headers))
+        let mut preferences = Self::new(state, &parts.headers);
+        if parts.extensions.get::<CommandCall>().is_some() {
+            preferences.wait_ms = u64::MAX;
+        }
+        Ok(preferences)
     }
 }
 

@@ -8,4 +8,4 @@ mod server;
 mod tools;
 mod write;
 
-pub(crate) use server::{PATH, ToolServer, server_info};
+pub(crate) use server::{ToolServer, server_info};

@@ -16,7 +16,7 @@ use crate::error::{Code, Error, ErrorKind};
 use crate::telemetry::Span;
 
 /// The route of the HTTP transport, and the label of errors in metrics.
-pub(crate) const PATH: &str = "/mcp";
+const PATH: &str = "/mcp";
 /// Time for which a client may keep the list of tools, which changes with settings and roles.
 const TOOL_LIST_TTL_MS: u64 = 60_000;
 const INSTRUCTIONS: &str = "Elacsym is a search engine. Its documents are in namespaces: find one with list_namespaces, and its \

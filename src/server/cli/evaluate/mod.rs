@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use elacsym_api::files::text::Text;
+use elacsym_client::{Namespace, QueryReply};
 use flate2::bufread::MultiGzDecoder;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
@@ -22,8 +23,8 @@ use self::measures::{Grades, Measures};
 use self::records::id_text;
 use self::report::{Report, Run};
 use self::settings::Variant;
-use super::client::{Client, NamespaceCall, TargetArgs, with_client};
 use super::query::search_options;
+use super::target::{TargetArgs, with_client};
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
@@ -97,7 +98,7 @@ pub(super) fn evaluate(args: &EvaluateArgs) -> Result<()> {
                     (_, 1) => name.to_string(),
                     _ => format!("{name}: {}", setting.label),
                 };
-                let measures = measure(client, name, setting, &questions, args).await;
+                let measures = measure(&client.namespace(name), setting, &questions, args).await;
                 runs.push(Run {
                     measures: measures.map_err(|error| error.within(&format!("`{label}`")))?,
                     label,
@@ -211,12 +212,12 @@ fn parse_file<T>(path: &Path, parse: fn(&str) -> Result<T>) -> Result<T> {
 }
 
 async fn measure(
-    client: &Client,
-    name: &NamespaceName,
+    namespace: &Namespace,
     setting: &Variant,
     questions: &[Question],
     args: &EvaluateArgs,
 ) -> Result<Vec<Measures>> {
+    let name = namespace.name();
     let attribute = args.document.as_deref().unwrap_or("id");
     let mut base_query = json!({"limit": args.depth});
     if attribute != "id" {
@@ -225,22 +226,17 @@ async fn measure(
         base_query["include_attributes"] = json!([attribute]);
     }
     if setting.uses_search_box() {
-        let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
+        let schema = namespace.schema().await?;
         base_query["search"] = search_options(name, &schema)?;
     }
     let base_query = &base_query;
     let answers = stream::iter(questions).map(|question| async move {
         let mut query = setting.apply(base_query.clone(), &question.text);
         move_attributes_into_queries(&mut query);
-        let response = client
-            .call_namespace(name, NamespaceCall::Query(&query))
-            .await;
+        let response = namespace.query(&query).await;
         let response =
             response.map_err(|error| error.within(&format!("question `{:.64}`", question.id)))?;
-        Ok::<_, Error>((
-            ranking(&response, attribute)?,
-            response["performance"]["embedding_incomplete"] == true,
-        ))
+        Ok::<_, Error>((ranking(&response, attribute)?, response.lacks_vectors()))
     });
     let (rankings, lacks_vectors): (Vec<Vec<String>>, Vec<bool>) =
         answers.buffered(QUERY_CONCURRENCY).try_collect().await?;
@@ -287,13 +283,12 @@ fn move_attributes_into_queries(body: &mut Value) {
 }
 
 /// The documents of a response, each once.
-fn ranking(response: &Value, attribute: &str) -> Result<Vec<String>> {
-    let results = response["results"].as_array().map(Vec::as_slice);
-    let result = match results {
-        Some([result]) => result,
+fn ranking(response: &QueryReply, attribute: &str) -> Result<Vec<String>> {
+    let result = match response.results.as_slice() {
+        [result] => result,
         _ => response,
     };
-    let rows = result["rows"].as_array().ok_or_else(|| {
+    let rows = result.rows.as_ref().ok_or_else(|| {
         Error::invalid("expected one list of rows: fuse several `queries` with `rerank_by`")
     })?;
     let value = |row: &Value| {

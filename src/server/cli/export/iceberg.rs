@@ -1,14 +1,14 @@
 //! `elacsym export --format iceberg`: stores the metadata of a table beside the segments, and prints its location.
 
+use elacsym_client::Namespace;
+
 use super::ExportArgs;
-use crate::cli::client::{Client, NamespaceCall};
 use crate::error::{Code, Error, Result};
-use crate::types::NamespaceName;
 
 pub(super) const FORMAT: &str = "iceberg";
 
 /// Errors: `InvalidRequest` for the flags of other formats; the server's error.
-pub(super) async fn export(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result<()> {
+pub(super) async fn export(namespace: &Namespace, args: &ExportArgs) -> Result<()> {
     if args.output.is_some() || args.filter.is_some() {
         return Err(Error::invalid(
             "--format iceberg describes all documents where they lie, so it takes neither --output nor --filter",
@@ -21,18 +21,14 @@ pub(super) async fn export(client: &Client, name: &NamespaceName, args: &ExportA
         (true, true) => "signed_float16",
     };
     let table = loop {
-        match client
-            .call_namespace(name, NamespaceCall::IcebergTable { schema })
-            .await
-        {
+        match namespace.iceberg_table(schema).await {
             Err(error) if args.rewrite && error.code() == Code::SegmentsOutdated => {
                 eprintln!(
-                    "rewriting segments of `{name}`: {} left",
+                    "rewriting segments of `{}`: {} left",
+                    namespace.name(),
                     error.found().unwrap_or("some")
                 );
-                client
-                    .call_namespace(name, NamespaceCall::RewriteSegment)
-                    .await?;
+                namespace.rewrite_segment().await?;
             }
             table => break table?,
         }

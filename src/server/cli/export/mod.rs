@@ -9,20 +9,21 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use elacsym_client::{Namespace, allowed_rows};
 use serde_json::{Map, Value, json};
 
 use self::columns::ParquetFile;
 use self::destination::{Destination, Output, write_error};
 use self::nesting::ObjectLayout;
-use super::client::{Client, NamespaceCall, TargetArgs, with_client};
 use super::import::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
 use super::output::{Stdout, is_closed};
-use crate::error::{Error, Fact, Result};
+use super::target::{TargetArgs, with_client};
+use crate::error::{Error, Result};
 use crate::files::table::cell_text;
 use crate::types::NamespaceName;
 
 /// Documents per request.
-const PAGE_ROWS: u64 = 1_000;
+const PAGE_ROWS: usize = 1_000;
 
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {
@@ -73,7 +74,7 @@ pub(super) fn export(args: &ExportArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
     if args.format.as_deref() == Some(iceberg::FORMAT) {
         return with_client(&args.target, async |client| {
-            iceberg::export(client, &name, args).await
+            iceberg::export(&client.namespace(&name), args).await
         });
     }
     if args.rewrite || args.signed || args.float16 {
@@ -82,7 +83,7 @@ pub(super) fn export(args: &ExportArgs) -> Result<()> {
         ));
     }
     let n_rows = match with_client(&args.target, async |client| {
-        write_rows(client, &name, args).await
+        write_rows(&client.namespace(&name), args).await
     }) {
         // The reader has all that it wants.
         Err(_) if is_closed() => return Ok(()),
@@ -97,8 +98,8 @@ pub(super) fn export(args: &ExportArgs) -> Result<()> {
     Ok(())
 }
 
-async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result<u64> {
-    let mut schema = schema_with_metric(client, name).await?;
+async fn write_rows(namespace: &Namespace, args: &ExportArgs) -> Result<u64> {
+    let mut schema = schema_with_metric(namespace).await?;
     let destination = args
         .output
         .as_deref()
@@ -109,35 +110,26 @@ async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) ->
         .map_or_else(|| Ok(Box::new(Stdout) as Output), Destination::output)?;
     let (mut output, mut nesting) = (open_writer(args, &schema, output)?, ObjectLayout::default());
     let mut body = json!({
-        "rank_by": ["id", "asc"], "limit": PAGE_ROWS, "include_attributes": true, "cursor": true,
+        "rank_by": ["id", "asc"], "include_attributes": true, "cursor": true,
     });
     if let Some(filter) = &args.filter {
         body["filters"] = json!(filter);
     }
     let vectors = schema.iter().filter(|(_, options)| is_vector(options));
     let vector_names: Vec<String> = vectors.map(|(name, _)| name.clone()).collect();
-    let (mut n_rows, mut lacks_vector) = (0, false);
+    let mut page_rows = PAGE_ROWS;
+    let mut n_rows = 0;
+    let mut lacks_vector = false;
     loop {
-        let outcome = client
-            .call_namespace(name, NamespaceCall::Query(&body))
-            .await;
-        let mut page = match outcome {
+        body["limit"] = json!(page_rows);
+        let mut page = match namespace.query(&body).await {
             Ok(page) => page,
-            // The namespace's quota allows only smaller pages.
-            Err(error) => match error.facts() {
-                [Fact::Limit(max_rows)]
-                    if (1..body["limit"].as_u64().unwrap_or(0)).contains(max_rows) =>
-                {
-                    body["limit"] = json!(max_rows);
-                    continue;
-                }
-                _ => return Err(error),
-            },
+            Err(error) => {
+                page_rows = allowed_rows(error, page_rows)?;
+                continue;
+            }
         };
-        let rows = match page["rows"].take() {
-            Value::Array(rows) => rows,
-            _ => Vec::new(),
-        };
+        let rows = page.take_rows()?;
         n_rows += rows.len() as u64;
         lacks_vector |=
             (rows.iter()).any(|row| vector_names.iter().any(|name| row[name].is_null()));
@@ -160,9 +152,9 @@ async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) ->
         } else {
             rows
         })?;
-        match page["next_cursor"].take() {
-            Value::String(next) => body["cursor"] = json!(next),
-            _ => break,
+        match page.next_cursor {
+            Some(cursor) => body["cursor"] = json!(cursor),
+            None => break,
         }
     }
     output.finish()?;
@@ -200,11 +192,11 @@ fn is_vector(options: &Value) -> bool {
 }
 
 /// The schema of a namespace, in which each vector and each list of them names the distance metric.
-async fn schema_with_metric(client: &Client, name: &NamespaceName) -> Result<Map<String, Value>> {
-    let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
+async fn schema_with_metric(namespace: &Namespace) -> Result<Map<String, Value>> {
+    let schema = namespace.schema().await?;
     let mut schema = schema.as_object().cloned().unwrap_or_default();
     if schema.values().any(|options| !options["ann"].is_null()) {
-        let metadata = client.call_namespace(name, NamespaceCall::Metadata).await?;
+        let metadata = namespace.metadata().await?;
         for (name, options) in &mut schema {
             let ann = &metadata["schema"][name]["ann"];
             if ann.is_object() {

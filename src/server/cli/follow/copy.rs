@@ -143,7 +143,9 @@ impl Session<'_> {
         follower.metrics.copying.set(1);
         follower.say(format_args!(
             "copying {} into `{}`, as of {}",
-            self.source.table.name, self.replica.name, snapshot.position
+            self.source.table.name,
+            self.replica.name(),
+            snapshot.position
         ));
         let backend = snapshot.backend.clone();
         let last_batch = giving_way(

@@ -33,6 +33,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use elacsym_client::Client;
 use futures::future::try_join_all;
 
 use self::limit::Limit;
@@ -41,8 +42,8 @@ use self::metrics::{Metrics, TableMetrics};
 use self::plan::Plan;
 use self::postgres::{Address, Charset, Database, Lookout, Table};
 use self::verify::Verdict;
-use super::client::{Client, with_client};
 use super::follow_args::FollowArgs;
+use super::target::with_client;
 use crate::config;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
@@ -54,6 +55,9 @@ use crate::types::{Clock, limits};
 /// The first and the longest pause after a failure, milliseconds.
 const RETRY_MS_MIN: u64 = 100;
 const RETRY_MS_MAX: u64 = 3_200;
+
+/// The wait for a server, milliseconds. It is longer than a server lets a request run by default.
+const RESPONSE_MS_MAX: u64 = 120_000;
 
 /// The following of one table.
 struct Follower<'a> {
@@ -245,6 +249,7 @@ pub(super) fn follow(args: &FollowArgs) -> Result<()> {
         clock,
     )?);
     with_client(&args.target, async |client| {
+        let client = &client.with_timeout_ms(RESPONSE_MS_MAX);
         let followers = Vec::from_iter(plans.into_iter().zip(&metrics.tables).map(
             |(plan, metrics)| Follower {
                 args,

@@ -2,74 +2,59 @@
 
 use std::collections::BTreeMap;
 
+use elacsym_client::{Client, Namespace, allowed_rows, if_found};
 use serde_json::{Value, json};
 
 use super::body::{self, LongTexts};
 use super::changes::Batch;
 use super::cursor::{Cursor, State};
 use super::mapping::ColumnMap;
-use crate::cli::client::{Call, Client, NamespaceCall};
-use crate::error::{Error, ErrorKind, Fact, Result};
-use crate::runtime::clock::within_ms;
+use crate::error::{Error, Result};
 use crate::runtime::{OsEntropy, SystemClock};
 use crate::types::position::{POSTGRES, Position};
 use crate::types::{Clock, Entropy, NamespaceName};
 
 /// Between the alias and the number of a copy.
 const INFIX: &str = "-pg";
-/// The wait for a server, milliseconds. It is longer than a server lets a request run by default.
-const RESPONSE_MS_MAX: u64 = 120_000;
-
-async fn in_time(call: impl Future<Output = Result<Value>> + Send) -> Result<Value> {
-    let response = within_ms(RESPONSE_MS_MAX, Box::pin(call)).await;
-    response.unwrap_or_else(|| {
-        Err(Error::unavailable(
-            "the server has not answered for two minutes",
-        ))
-    })
-}
-
-fn existing(response: Result<Value>) -> Result<Option<Value>> {
-    match response {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        response => response.map(Some),
-    }
-}
 
 /// A copy of a table.
-pub(super) struct Replica<'a> {
-    client: &'a Client,
-    pub(super) name: NamespaceName,
+pub(super) struct Replica {
+    pub(super) namespace: Namespace,
     /// The position as it was last read or written, on which the next write is conditional.
     position: Position,
 }
 
-impl<'a> Replica<'a> {
+/// The position of a namespace; `None` if there is no such namespace.
+async fn stored_position(namespace: &Namespace) -> Result<Option<Position>> {
+    let metadata = if_found(namespace.metadata().await)?;
+    Ok(metadata.map(|metadata| {
+        serde_json::from_value(metadata["positions"][POSTGRES].clone()).unwrap_or_default()
+    }))
+}
+
+impl Replica {
     /// Reads the position of a namespace; `None` if there is no such namespace.
-    pub(super) async fn open(client: &'a Client, name: &NamespaceName) -> Result<Option<Self>> {
-        let metadata =
-            existing(in_time(client.call_namespace(name, NamespaceCall::Metadata)).await)?;
-        Ok(metadata.map(|mut metadata| Self {
-            client,
-            name: name.clone(),
-            position: serde_json::from_value(metadata["positions"][POSTGRES].take())
-                .unwrap_or_default(),
+    pub(super) async fn open(client: &Client, name: &NamespaceName) -> Result<Option<Self>> {
+        let namespace = client.namespace(name);
+        let position = stored_position(&namespace).await?;
+        Ok(position.map(|position| Self {
+            namespace,
+            position,
         }))
+    }
+
+    pub(super) fn name(&self) -> &NamespaceName {
+        self.namespace.name()
     }
 
     /// Whether the position is still the one that was last read or written.
     pub(super) async fn is_current(&self) -> Result<bool> {
-        let stored = Self::open(self.client, &self.name).await?;
-        Ok(stored.is_some_and(|stored| stored.position == self.position))
+        Ok(stored_position(&self.namespace).await?.as_ref() == Some(&self.position))
     }
 
     /// `None` after a restore or an undo.
     pub(super) fn cursor(&self) -> Option<Cursor> {
         Cursor::parse(&self.position)
-    }
-
-    pub(super) async fn call(&self, call: NamespaceCall<'_>) -> Result<Value> {
-        in_time(self.client.call_namespace(&self.name, call)).await
     }
 
     /// The long texts of a batch whose attributes must become unfilterable. The tenant attribute cannot, so the server refuses that row.
@@ -80,7 +65,7 @@ impl<'a> Replica<'a> {
     ) -> Result<LongTexts> {
         let mut long_texts = body::long_texts(mapping, batch);
         if !long_texts.is_empty() {
-            let schema = self.call(NamespaceCall::Schema).await?;
+            let schema = self.namespace.schema().await?;
             long_texts.retain(|place, _| {
                 let attribute = &schema[&mapping.attributes[*place].name];
                 attribute["filterable"] == true && attribute["tenant"] != true
@@ -109,7 +94,7 @@ impl<'a> Replica<'a> {
     pub(super) async fn commit(&mut self, fields: &str, cursor: &Cursor) -> Result<()> {
         let (change, next) = self.position_change(cursor);
         let body = format!("{{\"create_namespace\":false,\"position\":{change}{fields}}}");
-        in_time(self.client.write_text(&self.name, body)).await?;
+        self.namespace.write_text(body).await?;
         self.position = next;
         Ok(())
     }
@@ -117,9 +102,7 @@ impl<'a> Replica<'a> {
     /// Commits the fields of a write whatever the position is, and leaves that as it is.
     pub(super) async fn repair(&self, fields: &str) -> Result<()> {
         let body = format!("{{\"create_namespace\":false{fields}}}");
-        in_time(self.client.write_text(&self.name, body))
-            .await
-            .map(drop)
+        self.namespace.write_text(body).await.map(drop)
     }
 
     /// Has the server check the upserts of a write, and returns its refusal. There always is one: no id can be compared with a boolean,
@@ -143,10 +126,7 @@ impl<'a> Replica<'a> {
         attributes: &[&str],
     ) -> Result<Vec<Value>> {
         let page_rows = match self.query_page(&filter, limit, attributes).await {
-            Err(error) => match error.facts() {
-                [Fact::Limit(max)] if (1..limit as u64).contains(max) => *max as usize,
-                _ => return Err(error),
-            },
+            Err(error) => allowed_rows(error, limit)?,
             rows => return rows,
         };
         let mut rows: Vec<Value> = Vec::new();
@@ -176,10 +156,7 @@ impl<'a> Replica<'a> {
         attributes: &[&str],
     ) -> Result<Vec<Value>> {
         let query = json!({"rank_by": ["id", "asc"], "filters": filter, "limit": limit, "include_attributes": attributes, "vector_encoding": "base64"});
-        let rows = self.call(NamespaceCall::Query(&query)).await?["rows"].take();
-        serde_json::from_value(rows).map_err(|error| {
-            Error::unavailable("the server has returned no rows").with_source(error)
-        })
+        self.namespace.query(&query).await?.take_rows()
     }
 
     /// The documents that exist among some, by their ids as JSON.
@@ -200,11 +177,11 @@ impl<'a> Replica<'a> {
 
     /// Deletes the namespace, unless somebody has taken a snapshot of it. Returns whether it has.
     pub(super) async fn discard(&self) -> Result<bool> {
-        let listing = existing(self.call(NamespaceCall::ListSnapshots).await)?.unwrap_or_default();
-        if listing["snapshots"].get(0).is_some() {
+        let snapshots = if_found(self.namespace.snapshots().await)?.unwrap_or_default();
+        if !snapshots.is_empty() {
             return Ok(false);
         }
-        existing(self.call(NamespaceCall::Delete).await).map(|_| true)
+        if_found(self.namespace.delete().await).map(|_| true)
     }
 }
 
@@ -215,7 +192,7 @@ pub(super) struct Replicas<'a> {
     /// The namespace that the alias stands for.
     pub(super) served: Option<NamespaceName>,
     /// The oldest first.
-    pub(super) all: Vec<Replica<'a>>,
+    pub(super) all: Vec<Replica>,
     last_number: u64,
 }
 
@@ -223,12 +200,7 @@ impl<'a> Replicas<'a> {
     /// Errors: `InvalidRequest` if the name has another use; those of the server.
     pub(super) async fn find(client: &'a Client, alias: &'a NamespaceName) -> Result<Self> {
         let prefix = format!("{alias}{INFIX}");
-        let target = existing(in_time(client.call(Call::Alias { name: alias })).await)?;
-        let served = target
-            .as_ref()
-            .and_then(|target| target["namespace"].as_str())
-            .map(NamespaceName::parse)
-            .transpose()?;
+        let served = client.alias_target(alias).await?;
         let number_of = |name: &str| name.strip_prefix(&prefix)?.parse::<u64>().ok();
         let is_taken = match &served {
             Some(name) => number_of(name.as_str()).is_none(),
@@ -239,16 +211,8 @@ impl<'a> Replicas<'a> {
                 "`{alias}` is a namespace or an alias that follows no table: delete it, or choose another --namespace"
             )));
         }
-        let listing = in_time(client.call(Call::ListNamespaces {
-            prefix: &prefix,
-            cursor: None,
-        }))
-        .await?;
-        let names = listing["namespaces"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|entry| entry["id"].as_str());
+        let listed = client.namespaces(&prefix).all().await?;
+        let names = listed.iter().map(String::as_str);
         let names = names.chain(served.as_ref().map(NamespaceName::as_str));
         let names =
             BTreeMap::from_iter(names.filter_map(|name| Some((number_of(name)?, name.to_owned()))));
@@ -256,7 +220,7 @@ impl<'a> Replicas<'a> {
         for name in names.values() {
             let replica = Replica::open(client, &NamespaceName::parse(name)?).await?;
             all.extend(replica.filter(|replica| {
-                replica.cursor().is_some() || served.as_ref() == Some(&replica.name)
+                replica.cursor().is_some() || served.as_ref() == Some(replica.name())
             }));
         }
         Ok(Self {
@@ -269,30 +233,25 @@ impl<'a> Replicas<'a> {
     }
 
     /// The copy that the alias stands for, if it is one of [`all`](Self::all).
-    pub(super) fn served_replica(&self) -> Option<&Replica<'a>> {
+    pub(super) fn served_replica(&self) -> Option<&Replica> {
         self.all
             .iter()
-            .find(|replica| self.served.as_ref() == Some(&replica.name))
+            .find(|replica| self.served.as_ref() == Some(replica.name()))
     }
 
     /// Creates the namespace of a further copy.
-    pub(super) async fn create(
-        &mut self,
-        creation: &Value,
-        cursor: &Cursor,
-    ) -> Result<Replica<'a>> {
+    pub(super) async fn create(&mut self, creation: &Value, cursor: &Cursor) -> Result<Replica> {
         let number = self.last_number + 1;
         let name = NamespaceName::parse(&format!("{}{INFIX}{number}", self.alias))?;
         let mut replica = Replica {
-            client: self.client,
-            name,
+            namespace: self.client.namespace(&name),
             position: Position::default(),
         };
         let (change, next) = replica.position_change(cursor);
         let mut body = creation.clone();
         body["create_namespace"] = true.into();
         body["position"] = change;
-        replica.call(NamespaceCall::Write(&body)).await?;
+        replica.namespace.write(&body).await?;
         replica.position = next;
         self.last_number = number;
         Ok(replica)
@@ -301,12 +260,10 @@ impl<'a> Replicas<'a> {
     /// Lets the alias stand for a namespace, unless another follower has switched it meanwhile.
     pub(super) async fn serve(&mut self, name: &NamespaceName) -> Result<()> {
         if self.served.as_ref() != Some(name) {
-            let body = json!({"namespace": name.as_str(), "if_namespace": self.served.as_ref().map(NamespaceName::as_str)});
-            in_time(self.client.call(Call::PutAlias {
-                name: self.alias,
-                body: &body,
-            }))
-            .await?;
+            let served = self.served.as_ref().map(NamespaceName::as_str);
+            self.client
+                .set_alias(self.alias, name.as_str(), served)
+                .await?;
             self.served = Some(name.clone());
         }
         Ok(())

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use elacsym_client::exceeds_batch_size;
 use serde_json::Value;
 
 use super::changes::{Batch, Field, Key, Row, Size};
@@ -86,7 +87,7 @@ pub(super) async fn next_row(
 
 pub(super) struct Session<'a> {
     pub(super) source: Source<'a>,
-    pub(super) replica: Replica<'a>,
+    pub(super) replica: Replica,
     /// The cursor of the next commit.
     pub(super) cursor: Cursor,
 }
@@ -144,10 +145,8 @@ impl Session<'_> {
                     .abandon("TRUNCATE has removed more rows than one commit can")
                     .await);
             }
-            let is_over_quota = error.kind() == ErrorKind::QuotaExceeded
-                && error.message().starts_with("Batch size");
             if error.code() == Code::TooLarge
-                || is_over_quota
+                || exceeds_batch_size(&error)
                 || follower.clock.monotonic_ms() - began_ms > SLOW_WRITE_MS
             {
                 follower.limit.halve(&batch);

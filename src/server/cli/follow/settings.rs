@@ -5,7 +5,6 @@ use serde_json::{Map, Value, json};
 use super::cursor::Cursor;
 use super::replica::{Replica, Replicas};
 use super::{Follower, options};
-use crate::cli::client::NamespaceCall;
 use crate::error::{ErrorKind, Result};
 
 /// Creates the namespace of a further copy, with the encryption and the attribute options of the served one.
@@ -14,11 +13,11 @@ pub(super) async fn create_successor<'a>(
     replicas: &mut Replicas<'a>,
     creation: &Value,
     cursor: &Cursor,
-) -> Result<Replica<'a>> {
+) -> Result<Replica> {
     let Some(old) = replicas.served_replica() else {
         return replicas.create(creation, cursor).await;
     };
-    let metadata = old.call(NamespaceCall::Metadata).await?;
+    let metadata = old.namespace.metadata().await?;
     let digests = old.cursor().and_then(|cursor| cursor.declarations);
     let mut plain = creation.clone();
     if !metadata["encryption"]["key_name"].is_null() {
@@ -30,7 +29,7 @@ pub(super) async fn create_successor<'a>(
             let replica = replicas.create(&plain, cursor).await?;
             follower.say(format_args!(
                 "`{}` starts without the attribute options of the old copy, so set them again: {}",
-                replica.name,
+                replica.name(),
                 error.message()
             ));
             Ok(replica)
@@ -72,24 +71,24 @@ impl SettingKind {
         }
     }
 
-    async fn read(self, replica: &Replica<'_>) -> Result<Value> {
+    async fn read(self, replica: &Replica) -> Result<Value> {
         match self {
-            Self::Synonyms => replica.call(NamespaceCall::Synonyms).await,
-            Self::Compaction => replica.call(NamespaceCall::Compaction).await,
-            Self::Distribution => Ok(distribution(&replica.call(NamespaceCall::Metadata).await?)),
+            Self::Synonyms => replica.namespace.synonyms().await,
+            Self::Compaction => replica.namespace.compaction().await,
+            Self::Distribution => Ok(distribution(&replica.namespace.metadata().await?)),
         }
     }
 
-    async fn copy(self, old: &Replica<'_>, new: &Replica<'_>) -> Result<()> {
+    async fn copy(self, old: &Replica, new: &Replica) -> Result<()> {
         let Some(body) = changes(&self.read(old).await?, &self.read(new).await?) else {
             return Ok(());
         };
-        let call = match self {
-            Self::Synonyms => NamespaceCall::SetSynonyms(&body),
-            Self::Compaction => NamespaceCall::SetCompaction(&body),
-            Self::Distribution => NamespaceCall::SetMetadata(&body),
+        let outcome = match self {
+            Self::Synonyms => new.namespace.set_synonyms(&body).await,
+            Self::Compaction => new.namespace.update_compaction(&body).await,
+            Self::Distribution => new.namespace.update_metadata(&body).await,
         };
-        new.call(call).await.map(drop)
+        outcome.map(drop)
     }
 }
 
@@ -98,7 +97,7 @@ impl SettingKind {
 pub(super) async fn hand_over(
     follower: &Follower<'_>,
     replicas: &Replicas<'_>,
-    new: &Replica<'_>,
+    new: &Replica,
 ) -> Result<()> {
     let Some(old) = replicas.served_replica() else {
         return Ok(());
@@ -111,7 +110,7 @@ pub(super) async fn hand_over(
         match setting.copy(old, new).await {
             Err(error) if error.kind() != ErrorKind::Unavailable => follower.say(format_args!(
                 "`{}` lacks the {} of the old copy, so set them again: {}",
-                new.name,
+                new.name(),
                 setting.name(),
                 error.message()
             )),

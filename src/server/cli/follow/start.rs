@@ -82,7 +82,7 @@ impl<'a> Source<'a> {
     /// nothing in the database.
     async fn begin_copy(mut self, replicas: &mut Replicas<'a>) -> Result<(Session<'a>, Snapshot)> {
         let (follower, mut cursor) = (self.follower, self.new_cursor());
-        let is_fresh = |replica: &mut Replica<'_>| {
+        let is_fresh = |replica: &mut Replica| {
             replica.cursor().is_some_and(|stored| {
                 stored.state == State::Preparing && stored.shape.mapping == cursor.shape.mapping
             })
@@ -104,7 +104,7 @@ impl<'a> Source<'a> {
             }
         }
         if replicas.served_replica().is_none() {
-            replicas.serve(&replica.name).await?;
+            replicas.serve(replica.name()).await?;
         }
         follower.note_start();
         self.database.drop_slot().await?;
@@ -218,7 +218,7 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
     };
     let handover = settings::hand_over(follower, &replicas, &session.replica);
     patiently(follower, &mut session.source.database, handover).await?;
-    replicas.serve(&session.replica.name).await?;
+    replicas.serve(&session.replica.name()).await?;
     Box::pin(session.stream(&mut replicas)).await
 }
 
@@ -231,13 +231,13 @@ pub(super) async fn discard_unserved(
     let unserved = Vec::from_iter(
         replicas
             .all
-            .extract_if(.., |replica| served.as_ref() != Some(&replica.name)),
+            .extract_if(.., |replica| served.as_ref() != Some(replica.name())),
     );
     for replica in unserved {
         if !replica.discard().await? {
             follower.say(format_args!(
                 "keeping the old copy `{}`, since it has snapshots",
-                replica.name
+                replica.name()
             ));
         }
     }

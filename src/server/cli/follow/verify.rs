@@ -15,7 +15,6 @@ use super::postgres::Snapshot;
 use super::replica::{Replica, Replicas};
 use super::session::{LOOKUP_ROWS, Source, next_row, observe};
 use super::{Follower, body};
-use crate::cli::client::NamespaceCall;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::types::position::Lsn;
@@ -85,7 +84,7 @@ impl Findings {
 
 struct Comparison<'a> {
     source: Source<'a>,
-    replica: Replica<'a>,
+    replica: Replica,
     /// The attributes of the namespace, whose types may have been changed by hand.
     schema: Value,
     has_rows_set_aside: bool,
@@ -105,7 +104,7 @@ impl<'a> Comparison<'a> {
         let replica = replicas.all.pop().ok_or_else(not_followed)?;
         Ok(Self {
             source,
-            schema: replica.call(NamespaceCall::Schema).await?,
+            schema: replica.namespace.schema().await?,
             replica,
             has_rows_set_aside: false,
             findings: Findings::default(),
@@ -115,7 +114,7 @@ impl<'a> Comparison<'a> {
     /// Errors: `Unavailable` unless the namespace is a whole copy of the table as it is.
     async fn cursor(&mut self) -> Result<Cursor> {
         observe(self.source.follower, &mut self.source.database).await?;
-        let replica = Replica::open(self.source.follower.client, &self.replica.name).await?;
+        let replica = Replica::open(self.source.follower.client, self.replica.name()).await?;
         let cursor = replica
             .and_then(|replica| replica.cursor())
             .filter(|cursor| cursor.state == State::Following);

@@ -14,7 +14,7 @@ use super::listing::SCHEMA_SUFFIX;
 use super::location::unreadable_error;
 use super::text_files;
 use crate::cli::child;
-use crate::cli::client::TargetArgs;
+use crate::cli::target::TargetArgs;
 use crate::config::ModelSettings;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;

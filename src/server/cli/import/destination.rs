@@ -1,11 +1,9 @@
-//! The namespace that an import writes to, and the calls on it.
+//! The namespace that an import writes to.
 
-use backon::Retryable;
+use elacsym_client::{Client, if_found};
 use serde_json::Value;
 
-use super::transfer::BACKOFF;
-use crate::cli::client::{Client, NamespaceCall, sleep};
-use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::error::{ErrorKind, Result};
 use crate::types::NamespaceName;
 
 /// The namespace of one pass over the files.
@@ -16,41 +14,15 @@ pub(super) struct Destination<'a> {
     pub(super) relatives: &'a [NamespaceName],
 }
 
-/// Makes a call, again while the server is unavailable.
-pub(super) async fn call(
-    client: &Client,
-    name: &NamespaceName,
-    call: NamespaceCall<'_>,
-) -> Result<Value> {
-    let send = || client.call_namespace(name, call);
-    send.retry(BACKOFF)
-        .sleep(sleep)
-        .when(|error| error.kind() == ErrorKind::Unavailable)
-        .await
-}
-
-/// The answer to a read; `None` without the namespace, and null if the key may only write.
-pub(super) fn if_readable(outcome: Result<Value>) -> Result<Option<Value>> {
+/// The answer to a read; `None` without the namespace, and an empty answer if the key may only write.
+pub(super) fn if_readable<T: Default>(outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) if error.kind() == ErrorKind::Unauthenticated => Ok(Some(Value::Null)),
-        outcome => outcome.map(Some),
+        Err(error) if error.kind() == ErrorKind::Unauthenticated => Ok(Some(T::default())),
+        outcome => if_found(outcome),
     }
 }
 
 /// The schema of a namespace, as [`if_readable`] gives it. Errors: those of the server.
 pub(super) async fn stored_schema(client: &Client, name: &NamespaceName) -> Result<Option<Value>> {
-    if_readable(client.call_namespace(name, NamespaceCall::Schema).await)
-}
-
-/// The rows that a quota allows in one request, if it has refused one with more. Errors: any other `error`.
-pub(super) fn allowed_rows(error: Error, n_refused: usize) -> Result<usize> {
-    match error.facts() {
-        [Fact::Limit(limit)]
-            if error.code() == Code::QuotaExceeded && (1..n_refused as u64).contains(limit) =>
-        {
-            Ok(*limit as usize)
-        }
-        _ => Err(error),
-    }
+    if_readable(client.namespace(name).schema().await)
 }

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use elacsym_client::Client;
 use elacsym_documents::chunks::row::TEXT_DIGEST;
-use serde_json::{Value, json};
+use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::attributes::GIT_MARK;
-use super::destination::{call, stored_schema};
+use super::destination::stored_schema;
 use super::walk::Scope;
-use crate::cli::client::{Call, Client, NamespaceCall};
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 use crate::types::limits::NAMESPACE_NAME_BYTES_MAX;
@@ -153,14 +153,10 @@ impl<'a> Checkout<'a> {
                 "--git: `{name}` would hold the branch `{branch}`, but was not made by --git: delete it, or name another namespace than `{alias}`"
             )));
         }
-        let page = client
-            .call(Call::ListNamespaces {
-                prefix: &prefix,
-                cursor: None,
-            })
-            .await?;
-        let listed = page["namespaces"].as_array().into_iter().flatten();
-        let listed = listed.filter_map(|entry| NamespaceName::parse(entry["id"].as_str()?).ok());
+        let listed = client.namespaces(&prefix).all().await?;
+        let listed = listed
+            .iter()
+            .filter_map(|name| NamespaceName::parse(name).ok());
         let mut relatives = Vec::from_iter(
             listed
                 .chain(alias_target.clone())
@@ -179,12 +175,8 @@ impl<'a> Checkout<'a> {
             && own_schema.is_none()
             && last_schema.is_some()
         {
-            call(
-                client,
-                &name,
-                NamespaceCall::Branch(&json!({"branch_from_namespace": parent.as_str()})),
-            )
-            .await?;
+            let namespace = client.with_retries().namespace(&name);
+            namespace.branch_from(parent.as_str()).await?;
         }
         Ok(Self {
             alias,
@@ -201,13 +193,9 @@ impl<'a> Checkout<'a> {
         {
             return Ok(false);
         }
-        let body = json!({"namespace": self.name.as_str()});
         client
-            .call(Call::PutAlias {
-                name: self.alias,
-                body: &body,
-            })
-            .await
-            .map(|_| true)
+            .set_alias(self.alias, self.name.as_str(), None)
+            .await?;
+        Ok(true)
     }
 }

@@ -31,6 +31,8 @@ mod writer;
 use backon::BackoffBuilder;
 use elacsym_api::import::{Findings, ImportOptions, Survey};
 use elacsym_api::wire::parameters::Parameters;
+use elacsym_client::retry::BACKOFF;
+use elacsym_client::{Client, Namespace};
 use serde_json::Value;
 
 pub(super) use self::arguments::{ImportArgs, NESTING_KEY, OPTIONAL_VECTORS_KEY};
@@ -41,9 +43,9 @@ pub(super) use self::listing::SCHEMA_SUFFIX;
 use self::listing::{is_description, partition_values};
 use self::text_files::TextFiles;
 use self::texts::Importer;
-use self::transfer::{BACKOFF, Failure, Transfer};
+use self::transfer::{Failure, Transfer};
 pub(super) use self::watch::follow;
-use super::client::{Client, NamespaceCall, import_path, with_client};
+use super::target::with_client;
 use crate::error::{Code, Result};
 use crate::types::NamespaceName;
 use crate::types::lock::Mutex;
@@ -131,6 +133,7 @@ async fn import_all(
     is_new_namespace: bool,
     has_texts: bool,
 ) -> Result<()> {
+    let namespace = client.namespace(name);
     let all_findings = tokio::task::block_in_place(|| survey(inputs, args))?;
     let partitions = partition_values(&Vec::from_iter(
         inputs.iter().map(|input| input.found_path.as_str()),
@@ -139,8 +142,7 @@ async fn import_all(
     if let Some(input) = inputs.first().filter(|_| is_creating)
         && let Some(body) = args.creation(input)?
     {
-        let creation = client.call_namespace(name, NamespaceCall::Write(&body));
-        creation.await?;
+        namespace.write(&body).await?;
     }
     let (mut n_rows, mut n_written) = (0, 0);
     let files = inputs.iter().zip(all_findings).zip(partitions);
@@ -169,7 +171,7 @@ async fn import_all(
             parameters.push(("long_text", "unfilter".to_owned()));
         }
         let (mut response, is_resumed) =
-            import_file(client, name, input, &parameters.into_iter().collect(), args).await?;
+            import_file(&namespace, input, &parameters.into_iter().collect(), args).await?;
         if let Some(notes) = response["notes"].as_array_mut() {
             notes.extend(findings.notes.into_iter().map(Value::from));
             notes.extend(
@@ -186,7 +188,7 @@ async fn import_all(
     // The server sees repeated ids only within a batch. The rows are stored by now, so a failed count must not fail the command.
     if is_creating
         && !args.json
-        && let Ok(stats) = client.call_namespace(name, NamespaceCall::Stats).await
+        && let Ok(stats) = namespace.stats().await
     {
         report::print_replaced(name, n_written, &stats);
     }
@@ -229,8 +231,7 @@ fn survey(inputs: &[Input], args: &ImportArgs) -> Result<Vec<(Findings, Option<&
 
 /// Sends one file. Returns the response, and whether it resumed an earlier run.
 async fn import_file(
-    client: &Client,
-    name: &NamespaceName,
+    namespace: &Namespace,
     input: &Input,
     parameters: &Parameters,
     args: &ImportArgs,
@@ -239,13 +240,13 @@ async fn import_file(
     let version = content.version.as_ref().filter(|_| !args.dry_run);
     let mut attempt = version.map(|version| {
         Attempt::begin(&format!(
-            "{name} {} {version}",
-            import_path(name, parameters)
+            "{} {} {version}",
+            namespace.name(),
+            namespace.load_path(parameters.pairs())
         ))
     });
     let transfer = Transfer {
-        client,
-        namespace: name,
+        namespace,
         parameters,
         input,
         is_repeatable: content.version.is_some(),

@@ -7,19 +7,19 @@ use std::path::{Path, PathBuf};
 
 use elacsym_api::import::ImportOptions;
 use elacsym_api::wire::namespace::embeddings::ModelInput;
+use elacsym_client::Client;
 use elacsym_documents::chunks::{ChunkSizes, Chunker, Document, row};
 use elacsym_documents::{DocumentKind, DocumentReader};
 use tokio::task::block_in_place;
 
 use super::arguments::ImportArgs;
 use super::attributes::Attributes;
-use super::destination::{Destination, call};
+use super::destination::Destination;
 use super::sources::{Matcher, Sources, StoredFile, StoredFiles};
 use super::summary::{Notes, Summary};
 use super::text_files::TextFiles;
 use super::versions::{Stamp, Versions};
 use super::writer::Writer;
-use crate::cli::client::{Client, NamespaceCall};
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::language::TextSample;
 use crate::files::text::Text;
@@ -354,13 +354,9 @@ impl<'a> Importer<'a> {
         let Some(model) = model else {
             return Ok(None);
         };
-        match call(self.client, name, NamespaceCall::ModelInput { model }).await {
-            Ok(response) => {
-                let input: ModelInput = serde_json::from_value(response).map_err(|error| {
-                    Error::unavailable("expected the limits of a model").with_source(error)
-                })?;
-                block_in_place(|| InputGauge::new(input.into())).map(Some)
-            }
+        let namespace = self.client.with_retries().namespace(name);
+        match namespace.model_input::<ModelInput>(model).await {
+            Ok(input) => block_in_place(|| InputGauge::new(input.into())).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound || self.args.dry_run => {
                 self.notes.tell(&format!(
                     "chunks may be too long for `{model}`, whose limits are unknown: {}",

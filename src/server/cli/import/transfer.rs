@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use backon::{Backoff, ExponentialBuilder, Retryable};
+use backon::{Backoff, Retryable};
 use bytes::Bytes;
 use elacsym_api::wire::byte_stream::ByteStream;
 use elacsym_api::wire::parameters::Parameters;
+use elacsym_client::retry::sleep;
+use elacsym_client::{Load, Namespace};
 use futures::{StreamExt, TryStreamExt};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
@@ -13,20 +15,12 @@ use serde_json::Value;
 use super::attempt::Attempt;
 use super::input::Input;
 use super::location::Content;
-use crate::cli::client::{Client, ImportCall, sleep};
 use crate::error::{Error, ErrorKind, Result};
-use crate::types::NamespaceName;
 use crate::types::lock::Mutex;
-
-/// Waits 0.5, 1, 2 and 4 seconds.
-pub(super) const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
-    .with_min_delay(Duration::from_millis(500))
-    .with_max_times(4);
 
 /// A file on its way to a namespace.
 pub(super) struct Transfer<'a> {
-    pub(super) client: &'a Client,
-    pub(super) namespace: &'a NamespaceName,
+    pub(super) namespace: &'a Namespace,
     pub(super) parameters: &'a Parameters,
     pub(super) input: &'a Input,
     /// Whether the file can be sent again, which a pipe cannot.
@@ -70,18 +64,17 @@ impl Transfer<'_> {
             None => self.input.location.open().await.map_err(Failure::Reopen)?,
         };
         let bar = progress_bar(content.size_bytes, &self.input.label);
-        let import = ImportCall {
-            namespace: self.namespace,
-            parameters: self.parameters,
+        let load = Load {
+            parameters: self.parameters.pairs(),
             compression: self.input.compression,
             idempotency_key,
-            stream: with_progress(
-                content.stream,
-                bar.clone(),
-                self.input.compression.is_none(),
-            ),
         };
-        let outcome = self.client.import(import).await;
+        let stream = with_progress(
+            content.stream,
+            bar.clone(),
+            self.input.compression.is_none(),
+        );
+        let outcome = self.namespace.load(load, stream).await;
         bar.finish_and_clear();
         outcome.map_err(Failure::Request)
     }
@@ -118,17 +111,4 @@ fn with_progress(stream: ByteStream, bar: ProgressBar, counts_lines: bool) -> By
         }
     };
     stream.inspect_ok(advance).boxed()
-}
-
-#[cfg(test)]
-mod tests {
-    use backon::BackoffBuilder;
-
-    use super::BACKOFF;
-
-    #[test]
-    fn import_retry_backoff_doubles_to_four_seconds_then_gives_up() {
-        let waits_ms: Vec<u128> = BACKOFF.build().map(|wait| wait.as_millis()).collect();
-        assert_eq!(waits_ms, [500, 1_000, 2_000, 4_000]);
-    }
 }

@@ -2,37 +2,35 @@
 
 use std::collections::BTreeMap;
 
+use elacsym_client::{Namespace, allowed_rows};
 use elacsym_documents::chunks::row::TEXT_DIGEST;
 use serde_json::{Map, Value, json};
 
-use super::destination::{allowed_rows, call, if_readable};
-use crate::cli::client::{Client, NamespaceCall};
+use super::destination::if_readable;
 use crate::error::Result;
-use crate::types::NamespaceName;
 
 /// The namespaces whose texts one model has embedded.
 pub(super) struct StoredVectors<'a> {
     text_attribute: &'a str,
     vector_attribute: String,
-    namespaces: Vec<&'a NamespaceName>,
+    namespaces: Vec<Namespace>,
     /// The rows of one query, as far as a quota has shown.
     rows_allowed: usize,
 }
 
 /// The key may not read, or a relative was deleted: either only costs calls to the model.
-async fn read(client: &Client, name: &NamespaceName, request: NamespaceCall<'_>) -> Result<Value> {
-    if_readable(call(client, name, request).await).map(Option::unwrap_or_default)
+fn or_empty<T: Default>(outcome: Result<T>) -> Result<T> {
+    if_readable(outcome).map(Option::unwrap_or_default)
 }
 
 impl<'a> StoredVectors<'a> {
     /// Finds those among a namespace and its relatives that embed like it; `None` if it does not embed yet.
     pub(super) async fn find(
-        client: &Client,
-        name: &'a NamespaceName,
-        relatives: &'a [NamespaceName],
+        namespace: &Namespace,
+        relatives: &[Namespace],
         text_attribute: &'a str,
     ) -> Result<Option<Self>> {
-        let schema = read(client, name, NamespaceCall::Schema).await?;
+        let schema = or_empty(namespace.schema().await)?;
         let embedding = &schema[text_attribute]["embed"];
         let Some(vector_attribute) = embedding["attribute"]
             .as_str()
@@ -40,12 +38,14 @@ impl<'a> StoredVectors<'a> {
         else {
             return Ok(None);
         };
-        let mut namespaces = vec![name];
+        let mut namespaces = vec![namespace.clone()];
         for relative in relatives {
-            let other = read(client, relative, NamespaceCall::Schema).await?;
+            let other = or_empty(relative.schema().await)?;
             let is_alike =
                 other[text_attribute]["embed"] == *embedding && !other[TEXT_DIGEST].is_null();
-            namespaces.extend(is_alike.then_some(relative));
+            if is_alike {
+                namespaces.push(relative.clone());
+            }
         }
         Ok(Some(Self {
             text_attribute,
@@ -56,18 +56,11 @@ impl<'a> StoredVectors<'a> {
     }
 
     /// Gives rows the vectors that are stored for their texts.
-    pub(super) async fn fill(
-        &mut self,
-        client: &Client,
-        rows: &mut [Map<String, Value>],
-    ) -> Result<()> {
+    pub(super) async fn fill(&mut self, rows: &mut [Map<String, Value>]) -> Result<()> {
         let mut n_done = 0;
         while n_done < rows.len() {
             let n_rows = self.rows_allowed.min(rows.len() - n_done);
-            match self
-                .fill_at_once(client, &mut rows[n_done..][..n_rows])
-                .await
-            {
+            match self.fill_at_once(&mut rows[n_done..][..n_rows]).await {
                 Ok(()) => n_done += n_rows,
                 Err(error) => self.rows_allowed = allowed_rows(error, n_rows)?,
             }
@@ -75,9 +68,9 @@ impl<'a> StoredVectors<'a> {
         Ok(())
     }
 
-    async fn fill_at_once(&self, client: &Client, rows: &mut [Map<String, Value>]) -> Result<()> {
+    async fn fill_at_once(&self, rows: &mut [Map<String, Value>]) -> Result<()> {
         let (text, vector) = (self.text_attribute, self.vector_attribute.as_str());
-        for name in &self.namespaces {
+        for namespace in &self.namespaces {
             let digests = Vec::from_iter(
                 rows.iter()
                     .filter(|row| !row.contains_key(vector))
@@ -90,11 +83,11 @@ impl<'a> StoredVectors<'a> {
                 "rank_by": ["id", "asc"], "filters": [TEXT_DIGEST, "In", digests], "include_attributes": [TEXT_DIGEST, text, vector],
                 "limit": {"total": digests.len(), "per": {"attributes": [TEXT_DIGEST], "limit": 1}},
             });
-            let response = read(client, name, NamespaceCall::Query(&body)).await?;
+            let response = or_empty(namespace.query(&body).await)?;
             // By the text itself, which a patch may have changed without its digest.
-            let found = response["rows"]
-                .as_array()
-                .into_iter()
+            let found = response
+                .rows
+                .iter()
                 .flatten()
                 .filter(|row| !row[vector].is_null());
             let by_text = BTreeMap::from_iter(found.map(|row| (row[text].as_str(), &row[vector])));

@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 
+use elacsym_client::Client;
 use serde_json::Value;
 use tokio::task::block_in_place;
 
@@ -16,7 +17,6 @@ use super::text_files::TextFiles;
 use super::texts::Importer;
 use super::versions::Stamp;
 use super::walk::Scope;
-use crate::cli::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::SystemClock;
 use crate::runtime::clock::sleep_ms;

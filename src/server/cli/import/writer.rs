@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use elacsym_api::wire::parameters::Parameters;
+use elacsym_client::{Client, Load, Namespace, allowed_rows};
 use elacsym_documents::chunks::row::{CHUNK_COUNT, ROOT};
 use futures::StreamExt;
 use serde_json::{Map, Value, json};
 
 use super::arguments::ImportArgs;
 use super::attributes::{GIT_MARK, text_attribute};
-use super::destination::{Destination, allowed_rows, call};
+use super::destination::Destination;
 use super::sources::{Sources, StoredFile, StoredFiles};
 use super::vectors::StoredVectors;
-use crate::cli::client::{Client, ImportCall, NamespaceCall};
 use crate::error::{Error, Result};
 use crate::runtime::SystemClock;
 use crate::types::{Clock, NamespaceName};
@@ -28,9 +29,8 @@ const GROUPS_PER_PAGE: usize = 1_000;
 
 /// Collects changes, and sends them in writes.
 pub(super) struct Writer<'a> {
-    client: &'a Client,
-    name: &'a NamespaceName,
-    relatives: &'a [NamespaceName],
+    namespace: Namespace,
+    relatives: Vec<Namespace>,
     text_attribute: &'a str,
     schema: Map<String, Value>,
     stored_schema: &'a Value,
@@ -47,14 +47,18 @@ pub(super) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(super) fn new(
-        client: &'a Client,
+        client: &Client,
         destination: &Destination<'a>,
         args: &'a ImportArgs,
     ) -> Self {
+        let client = client.with_retries();
         Self {
-            client,
-            name: destination.name,
-            relatives: destination.relatives,
+            namespace: client.namespace(destination.name),
+            relatives: destination
+                .relatives
+                .iter()
+                .map(|name| client.namespace(name))
+                .collect(),
             text_attribute: text_attribute(args),
             schema: Map::new(),
             stored_schema: destination.stored_schema,
@@ -67,12 +71,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    pub(super) fn name(&self) -> &'a NamespaceName {
-        self.name
-    }
-
-    async fn call(&self, request: NamespaceCall<'_>) -> Result<Value> {
-        call(self.client, self.name, request).await
+    pub(super) fn name(&self) -> &NamespaceName {
+        self.namespace.name()
     }
 
     fn is_embedded(&self) -> bool {
@@ -106,17 +106,18 @@ impl<'a> Writer<'a> {
                 .into_iter()
                 .filter(|name| !self.stored_schema[name].is_null()),
         );
-        let (mut cursor, mut limit) = (Value::Bool(true), GROUPS_PER_PAGE);
+        let mut cursor = Value::Bool(true);
+        let mut limit = GROUPS_PER_PAGE;
         while !cursor.is_null() {
             let body = json!({"aggregate_by": {"count": ["Count"]}, "group_by": keys, "limit": limit, "cursor": cursor});
-            let mut page = match self.call(NamespaceCall::Query(&body)).await {
+            let page = match self.namespace.query(&body).await {
                 Ok(page) => page,
                 Err(error) => {
                     limit = allowed_rows(error, limit)?;
                     continue;
                 }
             };
-            for group in page["aggregation_groups"].as_array().into_iter().flatten() {
+            for group in &page.aggregation_groups {
                 let Some((source, digest)) = group["source"].as_str().zip(group["digest"].as_str())
                 else {
                     continue;
@@ -135,7 +136,7 @@ impl<'a> Writer<'a> {
                 *n_stored += group["count"].as_u64().unwrap_or_default();
                 *n_chunks = group[CHUNK_COUNT].as_u64();
             }
-            cursor = page["next_cursor"].take();
+            cursor = page.next_cursor.into();
         }
         Ok(files)
     }
@@ -146,12 +147,9 @@ impl<'a> Writer<'a> {
         if self.stored_schema.get(attribute).is_some() {
             let filters = json!(["And", [["source", "Eq", source], ["digest", "NotEq", null]]]);
             let body = json!({"rank_by": ["id", "asc"], "limit": 1, "filters": filters, "include_attributes": [attribute]});
-            let page = self.call(NamespaceCall::Query(&body)).await?;
+            let rows = self.namespace.query(&body).await?.take_rows()?;
             // The chunk may have expired since it was counted.
-            if page["rows"]
-                .get(0)
-                .is_none_or(|row| !row[attribute].is_null())
-            {
+            if rows.first().is_none_or(|row| !row[attribute].is_null()) {
                 return Ok(());
             }
         }
@@ -188,7 +186,7 @@ impl<'a> Writer<'a> {
                 let mut body = self.declarations();
                 body["patch_by_filter"] = json!({"filters": filters, "patch": {ROOT: root}});
                 body["patch_by_filter_allow_partial"] = true.into();
-                while self.call(NamespaceCall::Write(&body)).await?["rows_remaining"] == true {}
+                while self.namespace.write(&body).await?.rows_remaining {}
             }
         }
         Ok(())
@@ -248,11 +246,10 @@ impl<'a> Writer<'a> {
         }
         if self.vectors.is_none() && self.is_embedded() && !rows.is_empty() {
             self.vectors =
-                StoredVectors::find(self.client, self.name, self.relatives, self.text_attribute)
-                    .await?;
+                StoredVectors::find(&self.namespace, &self.relatives, self.text_attribute).await?;
         }
         if let Some(vectors) = &mut self.vectors {
-            vectors.fill(self.client, &mut rows).await?;
+            vectors.fill(&mut rows).await?;
         }
         let (mut unsent, clock, is_embedded) =
             (&rows[..], SystemClock::default(), self.is_embedded());
@@ -294,7 +291,7 @@ impl<'a> Writer<'a> {
             body["delete_by_filter"] =
                 json!(["And", [["digest", "NotEq", null], ["Or", outdated]]]);
         }
-        self.call(NamespaceCall::Write(&body)).await.map(drop)
+        self.namespace.write(&body).await.map(drop)
     }
 
     /// Sets the schema of all writes, and applies the options that concern the whole namespace, even if no file has changed. A dry run only checks them.
@@ -318,8 +315,7 @@ impl<'a> Writer<'a> {
         }
         // The first chunks declare a new namespace.
         if self.stored_schema.get("id").is_some() {
-            self.call(NamespaceCall::Write(&self.declarations()))
-                .await?;
+            self.namespace.write(&self.declarations()).await?;
         }
         if starts_embedding {
             eprintln!("elacsym: a server embeds the stored chunks in the background");
@@ -340,14 +336,13 @@ impl<'a> Writer<'a> {
             .distance_metric
             .as_deref()
             .map(|metric| ("distance_metric", metric));
-        let load = ImportCall {
-            namespace: self.name,
-            parameters: &parameters.into_iter().chain(metric).collect(),
-            compression: None,
-            idempotency_key: None,
-            stream: futures::stream::empty().boxed(),
+        let parameters: Parameters = parameters.into_iter().chain(metric).collect();
+        let load = Load {
+            parameters: parameters.pairs(),
+            ..Load::default()
         };
-        self.client.import(load).await.map(drop)
+        let no_rows = futures::stream::empty().boxed();
+        self.namespace.load(load, no_rows).await.map(drop)
     }
 }
 

@@ -12,8 +12,8 @@ use clap::Args;
 use console::Term;
 
 use self::scrape::Scrape;
-use super::client::ServerArgs;
 use super::startup;
+use super::target::ServerArgs;
 use crate::error::{Error, Result};
 use crate::runtime::SystemClock;
 use crate::runtime::clock::sleep_ms;

@@ -6,15 +6,13 @@ mod source;
 
 use std::collections::BTreeMap;
 
-use backon::Retryable;
+use elacsym_client::{Client, Collection};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
 pub(super) use self::source::Source;
 use super::arguments::ImportArgs;
 use super::flags;
-use super::transfer::BACKOFF;
-use crate::cli::client::{Call, Client, CollectionCall, sleep};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::NamespaceName;
 
@@ -27,28 +25,13 @@ const PAGE_POINTS_MAX: usize = 2_000;
 /// Each save is a commit, and copying a few pages again does no harm.
 const PAGES_PER_SAVE: u64 = 4;
 
-struct Target<'a> {
-    client: &'a Client,
-    name: &'a NamespaceName,
-}
+/// The collection that receives the copy.
+struct Target(Collection);
 
-impl Target<'_> {
-    /// Makes a call, again while the server is unavailable.
-    async fn call(&self, call: CollectionCall<'_>) -> Result<Value> {
-        let send = || self.client.call(Call::Collection(self.name, call));
-        let mut reply = send
-            .retry(BACKOFF)
-            .sleep(sleep)
-            .when(|error| error.kind() == ErrorKind::Unavailable)
-            .await?;
-        Ok(reply["result"].take())
-    }
-
+impl Target {
     async fn describe(&self) -> Result<Option<Value>> {
-        match self.call(CollectionCall::Exists).await {
-            Ok(reply) if reply["exists"] == true => {
-                self.call(CollectionCall::Describe).await.map(Some)
-            }
+        match self.0.exists().await {
+            Ok(true) => self.0.describe().await.map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::invalid(
                 "the server at --url does not serve Qdrant's API there: start it with --qdrant, and name its own port, which is 3000 by default",
             )),
@@ -58,9 +41,7 @@ impl Target<'_> {
 
     async fn save(&self, position: Value) -> Result<()> {
         let change = json!({"metadata": {POSITION_KEY: position}});
-        self.call(CollectionCall::Configure(&change))
-            .await
-            .map(drop)
+        self.0.configure(&change).await
     }
 
     /// Creates the payload indexes. Errors: `InvalidRequest` for one that would match other words, unless it may be left out.
@@ -76,7 +57,7 @@ impl Target<'_> {
                 &index["data_type"]
             };
             let request = json!({"field_name": path, "field_schema": schema});
-            match self.call(CollectionCall::CreateIndex(&request)).await {
+            match self.0.create_index(&request).await {
                 Err(error) if error.kind() == ErrorKind::InvalidRequest => {
                     let problem = format!("the index of {path:?}: {}", error.message());
                     if args.on_error != "skip" {
@@ -86,7 +67,7 @@ impl Target<'_> {
                     }
                     eprintln!("elacsym: left out {problem}");
                 }
-                outcome => drop(outcome?),
+                outcome => outcome?,
             }
         }
         Ok(())
@@ -165,7 +146,8 @@ pub(super) async fn copy(
     args: &ImportArgs,
 ) -> Result<()> {
     check_flags(args)?;
-    let (label, target) = (&source.label, Target { client, name });
+    let label = &source.label;
+    let target = Target(client.with_retries().collection(name));
     let (description, _) = source.call("", None).await?;
     let config = &description["config"];
     if config["params"]["sharding_method"] == "custom" {
@@ -197,7 +179,7 @@ pub(super) async fn copy(
             entries.remove(POSITION_KEY);
         }
         let settings = json!({"vectors": config["params"]["vectors"], "sparse_vectors": config["params"]["sparse_vectors"], "metadata": metadata});
-        target.call(CollectionCall::Create(&settings)).await?;
+        target.0.create(&settings).await?;
     }
     target.create_indexes(&description, args).await?;
     let position = stored
@@ -240,7 +222,7 @@ pub(super) async fn copy(
     let (count, _) = source
         .call("/points/count", Some(&json!({"exact": true})))
         .await?;
-    let own_count = target.call(CollectionCall::Describe).await?["points_count"].take();
+    let own_count = target.0.describe().await?["points_count"].take();
     if count["count"] != own_count {
         eprintln!(
             "elacsym: `{name}` has {own_count} points, and the source now has {}: stop its writers, and copy it to a new name",
@@ -253,7 +235,7 @@ pub(super) async fn copy(
 /// Copies the points from the id `next` on, and counts them on the bar.
 async fn copy_points(
     source: &Source,
-    target: &Target<'_>,
+    target: &Target,
     mut next: Value,
     bar: &ProgressBar,
 ) -> Result<()> {
@@ -292,7 +274,7 @@ async fn copy_points(
         let n_points = points.len();
         if n_points > 0 {
             let upsert = Value::from_iter([("points", points)]);
-            match target.call(CollectionCall::Upsert(&upsert)).await {
+            match target.0.upsert(&upsert).await {
                 // A quota or a limit may allow fewer points. Otherwise this finds the point that cannot be stored.
                 Err(error)
                     if n_points > 1
@@ -309,7 +291,7 @@ async fn copy_points(
                         upsert["points"][0]["id"]
                     )));
                 }
-                Ok(_) => n_copied += n_points as u64,
+                Ok(()) => n_copied += n_points as u64,
             }
         }
         bar.set_position(n_copied);

@@ -3,16 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use backon::Retryable;
 use elacsym_api::import::format_of_path;
+use elacsym_client::retry::while_unavailable;
 use reqwest::Method;
 use serde_json::Value;
 use url::Url;
 
-use crate::cli::client::sleep;
 use crate::cli::import::arguments::ImportArgs;
 use crate::cli::import::location::public_address;
-use crate::cli::import::transfer::BACKOFF;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::store::cloud;
 
@@ -78,12 +76,7 @@ impl Source {
 
     /// Returns the `result` of a call below the collection, and the size of its reply. Tries again while the server is unavailable.
     pub(super) async fn call(&self, path: &str, body: Option<&Value>) -> Result<(Value, usize)> {
-        let send = || self.send(path, body);
-        let outcome = send
-            .retry(BACKOFF)
-            .sleep(sleep)
-            .when(|error| error.kind() == ErrorKind::Unavailable)
-            .await;
+        let outcome = while_unavailable(|| self.send(path, body)).await;
         outcome.map_err(|error| error.within(&format!("`{}`", self.label)))
     }
 

@@ -1,17 +1,20 @@
-//! The flags that choose a server or a bucket.
+//! The flags that choose a server or a bucket, and the client for that choice.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use elacsym_api::{EmbeddedService, Service};
+use elacsym_client::{Client, HttpTransport};
 
-use crate::cli::SettingsArgs;
-use crate::config::Settings;
+use super::{SettingsArgs, startup};
+use crate::config::{self, Settings};
 use crate::error::{Error, Result};
+use crate::http::local::RouterTransport;
 use crate::store;
 
 /// Address of a server.
 #[derive(Debug, Clone, Args)]
-pub(in crate::cli) struct ServerArgs {
+pub(super) struct ServerArgs {
     /// Address of the server [default: http://127.0.0.1:3000]
     #[arg(long, value_name = "URL", env = "ELACSYM_URL")]
     url: Option<String>,
@@ -28,7 +31,7 @@ pub(in crate::cli) struct ServerArgs {
 
 impl ServerArgs {
     /// Begins an HTTP client with the certificates of the flags. Errors: `InvalidRequest` naming a file.
-    pub(in crate::cli) fn http(&self) -> Result<reqwest::ClientBuilder> {
+    pub(super) fn http(&self) -> Result<reqwest::ClientBuilder> {
         store::cloud::provide_tls();
         let read_file = |path: &Path| {
             std::fs::read(path).map_err(|error| {
@@ -59,7 +62,7 @@ impl ServerArgs {
     }
 
     /// The URL with a scheme and no trailing slash.
-    pub(in crate::cli) fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         let url = self.url.as_deref().unwrap_or("http://127.0.0.1:3000");
         let scheme = if url.contains("://") { "" } else { "http://" };
         format!("{scheme}{}", url.trim_end_matches('/'))
@@ -68,9 +71,9 @@ impl ServerArgs {
 
 /// Target of a command: the namespaces of a server, or of a bucket.
 #[derive(Debug, Clone, Args)]
-pub(in crate::cli) struct TargetArgs {
+pub(super) struct TargetArgs {
     #[command(flatten)]
-    pub(super) server: ServerArgs,
+    server: ServerArgs,
     /// API key for the server
     #[arg(
         long,
@@ -78,22 +81,18 @@ pub(in crate::cli) struct TargetArgs {
         env = "ELACSYM_API_KEY",
         hide_env_values = true
     )]
-    pub(super) api_key: Option<String>,
+    api_key: Option<String>,
     /// With --storage-url, the bucket is opened directly, without a server
     #[command(flatten)]
-    pub(super) settings: SettingsArgs,
+    settings: SettingsArgs,
 }
 
 impl TargetArgs {
     /// Makes a directory the target, unless a server or a store was named.
     #[cfg(feature = "mcp")]
-    pub(in crate::cli) fn default_to(
-        &mut self,
-        directory: impl FnOnce() -> Result<String>,
-    ) -> Result<()> {
-        let names_store = |settings: Settings| {
-            settings.storage.url != crate::config::StorageSettings::default().url
-        };
+    pub(super) fn default_to(&mut self, directory: impl FnOnce() -> Result<String>) -> Result<()> {
+        let names_store =
+            |settings: Settings| settings.storage.url != config::StorageSettings::default().url;
         if self.server.url.is_none()
             && self.settings.storage_url.is_none()
             && !self.bucket_settings()?.is_some_and(names_store)
@@ -104,10 +103,59 @@ impl TargetArgs {
     }
 
     /// The settings, if the target is a bucket. Errors: `InvalidRequest`.
-    pub(in crate::cli) fn bucket_settings(&self) -> Result<Option<Settings>> {
+    pub(super) fn bucket_settings(&self) -> Result<Option<Settings>> {
         self.settings
             .is_any_set()
             .then(|| self.settings.load(&[]))
             .transpose()
     }
+
+    fn server_client(&self) -> Result<Client> {
+        let builder = self.server.http()?;
+        // A server under backpressure may stop reading for a while.
+        #[cfg(target_os = "linux")]
+        let builder = builder.tcp_user_timeout(None);
+        let http = builder
+            .build()
+            .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;
+        let transport = HttpTransport::new(http, self.server.url(), self.api_key.clone());
+        Ok(Client::new(transport))
+    }
+}
+
+/// Runs a command with a client for its target. Errors: `InvalidRequest` for the flags and settings; `Unavailable` if the store is
+/// unreachable; those of the command.
+pub(super) fn with_client<T>(
+    target: &TargetArgs,
+    command: impl AsyncFnOnce(&Client) -> Result<T>,
+) -> Result<T> {
+    with_client_and_service(target, async |client, _| command(client).await)
+}
+
+/// Like [`with_client`]. If the target is a bucket, the command also gets the service that runs in this process.
+pub(super) fn with_client_and_service<T>(
+    target: &TargetArgs,
+    command: impl AsyncFnOnce(&Client, Option<&Service>) -> Result<T>,
+) -> Result<T> {
+    startup::runtime()?.block_on(async {
+        let bucket = open_bucket(target).await?;
+        let service = bucket.as_ref().map(EmbeddedService::service);
+        let client = match service {
+            Some(service) => Client::new(RouterTransport::new(service)),
+            None => target.server_client()?,
+        };
+        let outcome = command(&client, service).await;
+        if let Some(bucket) = &bucket {
+            bucket.close().await;
+        }
+        outcome
+    })
+}
+
+async fn open_bucket(target: &TargetArgs) -> Result<Option<EmbeddedService>> {
+    let Some(mut settings) = target.bucket_settings()? else {
+        return Ok(None);
+    };
+    config::add_default_model(&mut settings);
+    EmbeddedService::open_briefly(settings).await.map(Some)
 }
