@@ -14,6 +14,7 @@ mod pages;
 mod refusal;
 mod replies;
 pub mod retry;
+mod search;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -29,4 +30,5 @@ pub use self::namespace::{Load, Namespace};
 pub use self::pages::{Page, Pages};
 pub use self::refusal::{allowed_rows, exceeds_batch_size, if_found};
 pub use self::replies::{Alias, Backups, QueryReply, WriteReply};
+pub use self::search::search_options;
 pub use self::transport::{Body, Request, Response, Transport};

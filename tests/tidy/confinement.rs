@@ -70,7 +70,11 @@ const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
         &["config", "cli"],
         "take `Settings` as an argument",
     ),
-    ("clap", &["cli"], "take `Settings` as an argument"),
+    (
+        "clap",
+        &["cli", "evaluator", "exporter", "follower"],
+        "take `Settings` as an argument",
+    ),
 ];
 
 /// The parts of `NodeState`, and the layers that may use each besides `namespace`, which defines them.

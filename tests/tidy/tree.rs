@@ -63,7 +63,14 @@ pub(crate) fn crate_of(path: &str) -> Option<&str> {
 }
 
 /// The crates that use the engine without being part of it. Cargo checks their imports.
-pub(crate) const APPLICATIONS: &[&str] = &["client", "documents", "qdrant"];
+pub(crate) const APPLICATIONS: &[&str] = &[
+    "client",
+    "documents",
+    "evaluator",
+    "exporter",
+    "follower",
+    "qdrant",
+];
 
 /// The top-level module that a file belongs to: `wal` for `src/engine/wal/append.rs`. The crate `vector` is one module, and so is
 /// each application.

@@ -21,6 +21,7 @@ pub(crate) mod pages;
 pub(crate) mod pandas;
 pub mod plan;
 pub(crate) mod planner;
+pub mod schema_file;
 pub(crate) mod size;
 pub mod table;
 pub mod text;

@@ -17,7 +17,6 @@ mod excerpts;
 mod export;
 #[cfg(feature = "postgres")]
 mod follow;
-mod follow_args;
 mod fsck;
 mod gc;
 mod health;
@@ -74,13 +73,20 @@ enum Command {
     /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs, and documents such as PDF, Word, HTML, Markdown and source code
     Import(Box<import::ImportArgs>),
     /// Keep namespaces equal to tables of PostgreSQL: copy them, and then apply each transaction
-    Follow(Box<follow_args::FollowArgs>),
+    #[cfg(feature = "postgres")]
+    Follow(Box<follow::FollowCommand>),
+    /// Keep namespaces equal to tables of PostgreSQL; needs the Cargo feature `postgres`
+    #[cfg(not(feature = "postgres"))]
+    Follow {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
+        _arguments: Vec<OsString>,
+    },
     /// Export a namespace to a file: NDJSON, CSV or Parquet
-    Export(export::ExportArgs),
+    Export(export::ExportCommand),
     /// Search a namespace, and print its rows as JSON or excerpts of its files
     Query(query::QueryArgs),
     /// Measure how well searches answer judged questions: nDCG, recall and MRR
-    Evaluate(evaluate::EvaluateArgs),
+    Evaluate(evaluate::EvaluateCommand),
     /// List, describe, branch, delete and undelete namespaces
     Ns(namespaces::NsArgs),
     /// Set, list and delete aliases: names that stand for a namespace
@@ -231,7 +237,7 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
         #[cfg(feature = "postgres")]
         Command::Follow(args) => follow::follow(args),
         #[cfg(not(feature = "postgres"))]
-        Command::Follow(_) => Err(missing_feature_error("following PostgreSQL", "postgres")),
+        Command::Follow { .. } => Err(missing_feature_error("following PostgreSQL", "postgres")),
         Command::ReadDocument(args) => child::run(args),
         Command::Export(args) => export::export(args),
         Command::Query(args) => query::query(args),

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use clap::{Args, ValueEnum};
-use elacsym_client::{Namespace, QueryReply};
+use elacsym_client::{Namespace, QueryReply, search_options};
 use elacsym_documents::chunks::row::{self, HIGHLIGHTS, SHOWN_PER_FILE, SOURCE};
 use serde_json::{Value, json};
 
@@ -73,22 +73,6 @@ pub(super) fn query(args: &QueryArgs) -> Result<()> {
         );
     }
     Ok(())
-}
-
-/// The options of a search box for a question in plain words, which uses meaning if the schema allows it.
-///
-/// Errors: `InvalidRequest` if there is nothing to search.
-pub(super) fn search_options(name: &NamespaceName, schema: &Value) -> Result<Value> {
-    let has = |option: &str| attributes(schema).any(|(_, options)| !options[option].is_null());
-    let has_json = attributes(schema)
-        .any(|(_, options)| options["type"] == "json" && options["filterable"] == true);
-    match (has("embed"), has("full_text_search") || has_json) {
-        (true, _) => Ok(json!({"syntax": false, "semantic": true})),
-        (false, true) => Ok(json!({"syntax": false})),
-        (false, false) => Err(Error::invalid(format!(
-            "no attribute of `{name}` has full-text search: enable it with `full_text_search`"
-        ))),
-    }
 }
 
 fn attributes(schema: &Value) -> impl Iterator<Item = (&String, &Value)> {

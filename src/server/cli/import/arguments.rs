@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use elacsym_api::files::schema_file::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
 use elacsym_api::import::format_of_path;
 use elacsym_documents::{Converter, DocumentReader};
 use serde_json::{Map, Value, json};
 
 use super::input::Input;
-use super::listing::SCHEMA_SUFFIX;
 use super::location::unreadable_error;
 use super::text_files;
 use crate::cli::child;
@@ -18,11 +18,6 @@ use crate::cli::target::TargetArgs;
 use crate::config::ModelSettings;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
-
-/// The entry of a schema file that lists the values of the parameters `object` and `json`, if the documents are nested.
-pub(in crate::cli) const NESTING_KEY: &str = "$nesting";
-/// The entry of a schema file that is `true` if some documents lack a vector.
-pub(in crate::cli) const OPTIONAL_VECTORS_KEY: &str = "$optional_vectors";
 
 #[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ImportArgs {

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use elacsym_api::files::schema_file::SCHEMA_SUFFIX;
 use elacsym_api::import::format_of_path;
 use serde_json::Value;
 
-/// Suffix of the schema file that `export` writes next to its output.
-pub(in crate::cli) const SCHEMA_SUFFIX: &str = ".schema.json";
 /// Files that describe a data set, as Hugging Face and Kaggle name them.
 const DESCRIPTIONS: [&str; 7] = [
     "dataset_info.json",

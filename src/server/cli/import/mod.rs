@@ -35,11 +35,10 @@ use elacsym_client::retry::BACKOFF;
 use elacsym_client::{Client, Namespace};
 use serde_json::Value;
 
-pub(super) use self::arguments::{ImportArgs, NESTING_KEY, OPTIONAL_VECTORS_KEY};
+pub(super) use self::arguments::ImportArgs;
 use self::attempt::Attempt;
 use self::destination::{Destination, stored_schema};
 use self::input::Input;
-pub(super) use self::listing::SCHEMA_SUFFIX;
 use self::listing::{is_description, partition_values};
 use self::text_files::TextFiles;
 use self::texts::Importer;

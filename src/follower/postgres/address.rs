@@ -97,7 +97,7 @@ pub(super) struct Host {
 }
 
 /// A database, and how to log in to it.
-pub(in crate::cli::follow) struct Address {
+pub(crate) struct Address {
     /// At least one.
     pub(super) hosts: Vec<Host>,
     /// The index of the host that has taken the last ordinary connection.
@@ -108,7 +108,7 @@ pub(in crate::cli::follow) struct Address {
     pub(super) user: String,
     pub(super) password: Option<String>,
     pub(super) password_file: Option<PathBuf>,
-    pub(in crate::cli::follow) database: String,
+    pub(crate) database: String,
     pub(super) options: Option<String>,
     /// The methods that `require_auth` allows.
     pub(super) login_methods: Vec<&'static str>,
@@ -243,10 +243,7 @@ fn read_tls(parameters: &Parameters, user_folder: Option<PathBuf>) -> Result<Tls
 impl Address {
     /// Reads a connection string. `variable` gives the variables of the environment, which the string overrides.
     /// Errors: `InvalidRequest`.
-    pub(in crate::cli::follow) fn parse(
-        text: &str,
-        variable: impl Fn(&str) -> Option<String>,
-    ) -> Result<Self> {
+    pub(crate) fn parse(text: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
         let parameters = Parameters::read(text, &variable)?;
         let home = variable(HOME_VARIABLE).filter(|home| !home.is_empty());
         let in_home = |name: &str| Some(PathBuf::from(home.as_ref()?).join(name));

@@ -96,7 +96,7 @@ pub(super) async fn prepare(
 ///
 /// Planning a query reads the functions of the table's indexes, and a change of a publication runs the database's event triggers.
 /// Their authors have relied on that path.
-pub(in crate::cli::follow) fn with_role_path(statement: &str) -> String {
+pub(crate) fn with_role_path(statement: &str) -> String {
     format!("SET LOCAL search_path TO DEFAULT; {statement}; SET LOCAL search_path = ''")
 }
 

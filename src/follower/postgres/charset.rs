@@ -15,12 +15,12 @@ pub(super) const CHARACTERS_SQL: &str = include_str!("charset.sql");
 /// Lets names arrive as they are from a database that has never checked them. PostgreSQL would refuse to describe the table otherwise.
 pub(super) const UNCHECKED_NAMES_SQL: &str = "SELECT NULL FROM (SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE getdatabaseencoding() = 'SQL_ASCII') setting";
 /// The start of a text that could not be decoded. No text of PostgreSQL has this character.
-pub(in crate::cli::follow) const UNDECODABLE: char = '\0';
+pub(crate) const UNDECODABLE: char = '\0';
 const CHARACTER_BYTES_MAX: usize = 4;
 
 #[derive(Debug)]
-pub(in crate::cli::follow) struct Charset {
-    pub(in crate::cli::follow) name: String,
+pub(crate) struct Charset {
+    pub(crate) name: String,
     /// The characters beyond ASCII. `None` if the bytes are taken for UTF-8.
     characters: Option<HashMap<Vec<u8>, String>>,
 }
@@ -31,12 +31,12 @@ fn parse_hex(digits: &str) -> Option<Vec<u8>> {
 }
 
 /// Puts a query between the statements that make its rows arrive unconverted. The query itself is still read as UTF-8.
-pub(in crate::cli::follow) fn unconverted(query: &str) -> String {
+pub(crate) fn unconverted(query: &str) -> String {
     format!("SET LOCAL client_encoding = 'SQL_ASCII'; {query}; SET LOCAL client_encoding = 'UTF8'")
 }
 
 /// The literal in SQL for a result of [`Charset::decode`].
-pub(in crate::cli::follow) fn quote_value(text: &str) -> String {
+pub(crate) fn quote_value(text: &str) -> String {
     match text.strip_prefix(UNDECODABLE) {
         Some(escaped) => format!("E'{escaped}'"),
         None => quote_text(text),
@@ -71,13 +71,13 @@ impl Charset {
     }
 
     /// Whether a name from the catalog was not UTF-8, so that no statement can spell it.
-    pub(in crate::cli::follow) fn has_garbled(&self, name: &str) -> bool {
+    pub(crate) fn has_garbled(&self, name: &str) -> bool {
         self.name == "SQL_ASCII" && name.contains(char::REPLACEMENT_CHARACTER)
     }
 
     /// Converts a value. One that cannot be converted becomes [`UNDECODABLE`] and its bytes with the escapes of SQL, so that such a key
     /// still names its row.
-    pub(in crate::cli::follow) fn decode<'a>(&self, bytes: &'a [u8]) -> Cow<'a, str> {
+    pub(crate) fn decode<'a>(&self, bytes: &'a [u8]) -> Cow<'a, str> {
         self.try_decode(bytes).unwrap_or_else(|| {
             let mut escaped = String::from(UNDECODABLE);
             for &byte in bytes {

@@ -43,30 +43,30 @@ struct Setup {
 
 /// The end of the log, and the place of a slot in it.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
-pub(in crate::cli::follow) struct SlotStatus {
-    pub(in crate::cli::follow) inserted: Lsn,
+pub(crate) struct SlotStatus {
+    pub(crate) inserted: Lsn,
     confirmed: Option<Lsn>,
     restart: Option<Lsn>,
     is_lost: bool,
 }
 
 impl SlotStatus {
-    pub(in crate::cli::follow) fn exists(self) -> bool {
+    pub(crate) fn exists(self) -> bool {
         self.confirmed.is_some() || self.restart.is_some()
     }
 
-    pub(in crate::cli::follow) fn retained_bytes(self) -> u64 {
+    pub(crate) fn retained_bytes(self) -> u64 {
         self.restart
             .map_or(0, |restart| self.inserted.0.saturating_sub(restart.0))
     }
 
-    pub(in crate::cli::follow) fn lag_bytes(self) -> u64 {
+    pub(crate) fn lag_bytes(self) -> u64 {
         self.confirmed
             .map_or(0, |confirmed| self.inserted.0.saturating_sub(confirmed.0))
     }
 
     /// The reason why the slot cannot send all that follows `position`, if it cannot.
-    pub(in crate::cli::follow) fn gap_after(self, position: Lsn) -> Option<&'static str> {
+    pub(crate) fn gap_after(self, position: Lsn) -> Option<&'static str> {
         match self.confirmed {
             None => Some("the slot is gone"),
             Some(_) if self.is_lost => Some("the slot has lost WAL"),
@@ -90,19 +90,19 @@ pub(super) async fn ask<T: DeserializeOwned>(connection: &mut Connection, sql: &
     })
 }
 
-pub(in crate::cli::follow) struct Database<'a> {
-    pub(in crate::cli::follow) address: &'a Address,
-    pub(in crate::cli::follow) connection: Connection,
+pub(crate) struct Database<'a> {
+    pub(crate) address: &'a Address,
+    pub(crate) connection: Connection,
     /// The table as the user has named it, with the schema in which it was found.
-    pub(in crate::cli::follow) table_name: String,
+    pub(crate) table_name: String,
     /// The name of the slot and of the publication.
-    pub(in crate::cli::follow) slot: &'a str,
-    pub(in crate::cli::follow) backend: Backend,
+    pub(crate) slot: &'a str,
+    pub(crate) backend: Backend,
 }
 
 impl<'a> Database<'a> {
     /// Errors: `InvalidRequest` for a refused login or an old version; `Unavailable`.
-    pub(in crate::cli::follow) async fn open(
+    pub(crate) async fn open(
         address: &'a Address,
         table_name: &'a str,
         slot: &'a str,
@@ -136,12 +136,12 @@ impl<'a> Database<'a> {
         ask(&mut self.connection, sql).await
     }
 
-    pub(in crate::cli::follow) async fn encoding(&mut self) -> Result<String> {
+    pub(crate) async fn encoding(&mut self) -> Result<String> {
         self.ask("SELECT to_json(getdatabaseencoding())").await
     }
 
     /// Reads the characters of the database's encoding, which takes up to half a second.
-    pub(in crate::cli::follow) async fn charset(&mut self, encoding: &str) -> Result<Charset> {
+    pub(crate) async fn charset(&mut self, encoding: &str) -> Result<Charset> {
         match Charset::plain(encoding) {
             Some(charset) => Ok(charset),
             None => Charset::parse(encoding, &self.ask::<String>(CHARACTERS_SQL).await?),
@@ -149,18 +149,18 @@ impl<'a> Database<'a> {
     }
 
     /// Describes the table as it is now. Errors: `InvalidRequest` if there is none.
-    pub(in crate::cli::follow) async fn describe(&mut self) -> Result<Table> {
+    pub(crate) async fn describe(&mut self) -> Result<Table> {
         self.find().await?.ok_or_else(|| self.missing_table())
     }
 
     /// Describes the table, if there is one.
-    pub(in crate::cli::follow) async fn find(&mut self) -> Result<Option<Table>> {
+    pub(crate) async fn find(&mut self) -> Result<Option<Table>> {
         self.describe_after("").await
     }
 
     /// Like [`describe`](Self::describe), after any migration whose commit the stream may have passed: that is in the log before
     /// it is visible, and holds its lock until then.
-    pub(in crate::cli::follow) async fn describe_locked(&mut self, table: &Table) -> Result<Table> {
+    pub(crate) async fn describe_locked(&mut self, table: &Table) -> Result<Table> {
         let table = self
             .describe_after(&format!("{};", table.lock_sql()))
             .await?;
@@ -176,7 +176,7 @@ impl<'a> Database<'a> {
         self.ask(&sql).await
     }
 
-    pub(in crate::cli::follow) fn missing_table(&self) -> Error {
+    pub(crate) fn missing_table(&self) -> Error {
         Error::invalid(format!(
             "table `{}` was not found in the database `{}`: give it as SCHEMA.TABLE, with capital letters in double quotes",
             self.table_name, self.address.database
@@ -185,7 +185,7 @@ impl<'a> Database<'a> {
 
     /// Checks that the table can be followed with these columns, beside the tables of `all_slots`. Returns whether a slot may fill
     /// the disk. Errors: `InvalidRequest` with every statement that is needed.
-    pub(in crate::cli::follow) async fn check_setup(
+    pub(crate) async fn check_setup(
         &mut self,
         table: &Table,
         columns: &[Column],
@@ -274,12 +274,12 @@ impl<'a> Database<'a> {
     }
 
     /// Whether any replication connection may become a synchronous standby.
-    pub(in crate::cli::follow) async fn takes_any_standby(&mut self) -> Result<bool> {
+    pub(crate) async fn takes_any_standby(&mut self) -> Result<bool> {
         self.ask("SELECT to_json(strpos(current_setting('synchronous_standby_names'), '*') > 0)")
             .await
     }
 
-    pub(in crate::cli::follow) async fn has_free_slot(&mut self) -> Result<bool> {
+    pub(crate) async fn has_free_slot(&mut self) -> Result<bool> {
         let setup: Setup = self.ask(SETUP_SQL).await?;
         Ok(setup.slots.len() < setup.slots_max)
     }
@@ -310,7 +310,7 @@ impl<'a> Database<'a> {
 
     /// Publishes the table, and describes it again. The publication may have waited for a migration, so it commits only if the table
     /// is still fit under its lock. After an error, the connection must be closed.
-    pub(in crate::cli::follow) async fn publish(&mut self, table: &Table) -> Result<Table> {
+    pub(crate) async fn publish(&mut self, table: &Table) -> Result<Table> {
         if !table.may_publish {
             return Err(Error::invalid(format!(
                 "cannot publish {}. As an administrator of the database, run: {}",
@@ -328,21 +328,21 @@ impl<'a> Database<'a> {
     }
 
     /// Whether the follower's role owns the publication; `None` if there is none.
-    pub(in crate::cli::follow) async fn owns_publication(&mut self) -> Result<Option<bool>> {
+    pub(crate) async fn owns_publication(&mut self) -> Result<Option<bool>> {
         self.ask(&format!("SELECT to_json(pg_has_role(pubowner, 'USAGE')) FROM pg_publication WHERE pubname = '{}'", self.slot)).await
     }
 
-    pub(in crate::cli::follow) async fn drop_publication(&mut self) -> Result<()> {
+    pub(crate) async fn drop_publication(&mut self) -> Result<()> {
         let sql = format!("DROP PUBLICATION IF EXISTS {}", self.slot);
         self.ask(&publication_change(&sql)).await
     }
 
-    pub(in crate::cli::follow) async fn drop_slot(&mut self) -> Result<()> {
+    pub(crate) async fn drop_slot(&mut self) -> Result<()> {
         self.ask(&format!("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '{}'", self.slot)).await
     }
 
     /// Drops the slot unless somebody reads it. Returns whether it has.
-    pub(in crate::cli::follow) async fn drop_idle_slot(&mut self) -> Result<bool> {
+    pub(crate) async fn drop_idle_slot(&mut self) -> Result<bool> {
         self.ask(&format!("SELECT to_json(count(pg_drop_replication_slot(slot_name)) > 0) FROM pg_replication_slots WHERE slot_name = '{}' AND NOT active", self.slot)).await
     }
 
@@ -352,7 +352,7 @@ impl<'a> Database<'a> {
 
     /// Becomes the only user of the slot until this connection ends, unless another is. That spares two followers from undoing each
     /// other's copies; what keeps the documents right is the position.
-    pub(in crate::cli::follow) async fn try_lock(&mut self) -> Result<bool> {
+    pub(crate) async fn try_lock(&mut self) -> Result<bool> {
         self.ask(&format!(
             "SELECT to_json(pg_try_advisory_lock({}::int8))",
             self.lock_key()
@@ -361,7 +361,7 @@ impl<'a> Database<'a> {
     }
 
     /// Ends the connections of another follower that hold the lock or read the slot.
-    pub(in crate::cli::follow) async fn disconnect_others(&mut self) -> Result<()> {
+    pub(crate) async fn disconnect_others(&mut self) -> Result<()> {
         let sql = format!(
             "SELECT to_json(count(pg_terminate_backend(pid, 5000))) FROM (
                 SELECT active_pid FROM pg_replication_slots WHERE slot_name = '{}'
@@ -374,12 +374,12 @@ impl<'a> Database<'a> {
         self.ask::<u64>(&sql).await.map(drop)
     }
 
-    pub(in crate::cli::follow) async fn status(&mut self) -> Result<SlotStatus> {
+    pub(crate) async fn status(&mut self) -> Result<SlotStatus> {
         self.ask(&format!("EXECUTE status('{}')", self.slot)).await
     }
 
     /// Commits an empty transaction. The stream reports no position inside a record that is not flushed, nor the start of a page.
-    pub(in crate::cli::follow) async fn flush_log(&mut self) -> Result<()> {
+    pub(crate) async fn flush_log(&mut self) -> Result<()> {
         self.ask::<String>("SELECT to_json(pg_logical_emit_message(true, 'elacsym', ''::text))")
             .await
             .map(drop)

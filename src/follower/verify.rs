@@ -355,7 +355,6 @@ impl<'a> Comparison<'a> {
 /// Prints the rows that differ. A repair can cross a change that the follower applies, so another comparison follows it, while they
 /// become fewer.
 pub(super) async fn verify(follower: &Follower<'_>) -> Result<Verdict> {
-    let name = &follower.plan.name;
     let mut n_before = u64::MAX;
     loop {
         let mut comparison = Comparison::open(follower).await?;
@@ -368,9 +367,11 @@ pub(super) async fn verify(follower: &Follower<'_>) -> Result<Verdict> {
         } = std::mem::take(&mut comparison.findings);
         let n_different = differences.len() as u64 + n_unlisted;
         for difference in differences.values() {
-            println!("{name}: {}", difference.description);
+            follower.report(format_args!("{}", difference.description));
         }
-        println!("{name}: compared {n_rows} rows, and found {n_different} differences");
+        follower.report(format_args!(
+            "compared {n_rows} rows, and found {n_different} differences"
+        ));
         let repairs = Vec::from_iter(
             differences
                 .into_values()
@@ -385,7 +386,7 @@ pub(super) async fn verify(follower: &Follower<'_>) -> Result<Verdict> {
         if !follower.args.repair {
             return Ok(Verdict::Repairable);
         }
-        println!("{name}: repairing {} of them", repairs.len());
+        follower.report(format_args!("repairing {} of them", repairs.len()));
         comparison.repair(repairs).await?;
         n_before = n_different;
     }

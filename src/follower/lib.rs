@@ -1,10 +1,11 @@
-//! `elacsym follow`: keeps namespaces equal to tables of PostgreSQL.
+//! Keeps namespaces of Elacsym equal to tables of PostgreSQL: the command `follow`.
 //!
 //! Each table has its own slot and runs on its own. All state is in the namespace's position, which commits with the rows on
 //! condition of the one before: a follower may die at any moment, and a second one changes nothing twice.
 //!
 //! Read `start.rs` first, then `copy.rs`, `stream.rs` and `session.rs`. `guard.rs` and `refusal.rs` protect the database.
 
+mod arguments;
 mod body;
 mod changes;
 mod copy;
@@ -34,21 +35,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use elacsym_client::Client;
+use elacsym_store::runtime;
+use elacsym_types::{error, types};
 use futures::future::try_join_all;
 
+pub use self::arguments::FollowArgs;
 use self::limit::Limit;
 use self::mapping::ColumnMap;
-use self::metrics::{Metrics, TableMetrics};
+pub use self::metrics::Metrics;
+use self::metrics::TableMetrics;
 use self::plan::Plan;
 use self::postgres::{Address, Charset, Database, Lookout, Table};
 use self::verify::Verdict;
-use super::follow_args::FollowArgs;
-use super::target::with_client;
-use crate::config;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::runtime::SystemClock;
 use crate::runtime::clock::sleep_ms;
-use crate::runtime::shutdown::listen_for_signals;
-use crate::runtime::{Shutdown, SystemClock};
 use crate::types::lock::Mutex;
 use crate::types::{Clock, limits};
 
@@ -59,12 +60,25 @@ const RETRY_MS_MAX: u64 = 3_200;
 /// The wait for a server, milliseconds. It is longer than a server lets a request run by default.
 const RESPONSE_MS_MAX: u64 = 120_000;
 
+/// A line for the user.
+#[derive(Debug, Clone, Copy)]
+pub enum Message<'a> {
+    /// A result of `--verify` or `--stop`.
+    Outcome(fmt::Arguments<'a>),
+    /// Progress, or a warning.
+    Note(fmt::Arguments<'a>),
+}
+
+/// The receiver of messages.
+pub type Observer<'a> = &'a (dyn Fn(Message<'_>) + Sync);
+
 /// The following of one table.
 struct Follower<'a> {
     args: &'a FollowArgs,
     address: &'a Address,
     lookout: &'a Lookout<'a>,
     client: &'a Client,
+    observer: Observer<'a>,
     clock: &'a SystemClock,
     plan: Plan<'a>,
     metrics: &'a TableMetrics,
@@ -81,7 +95,19 @@ struct Follower<'a> {
 
 impl Follower<'_> {
     fn say(&self, message: fmt::Arguments<'_>) {
-        eprintln!("{}: {message}", self.plan.name);
+        (self.observer)(Message::Note(format_args!("{}: {message}", self.plan.name)));
+    }
+
+    /// Tells of a risk that concerns all tables.
+    fn warn(&self, message: fmt::Arguments<'_>) {
+        (self.observer)(Message::Note(format_args!("warning: {message}")));
+    }
+
+    fn report(&self, outcome: fmt::Arguments<'_>) {
+        (self.observer)(Message::Outcome(format_args!(
+            "{}: {outcome}",
+            self.plan.name
+        )));
     }
 
     fn say_once(&self, note: String) {
@@ -152,9 +178,9 @@ impl Follower<'_> {
             .await?
             && all_slots.first() == Some(&self.plan.slot.as_str())
         {
-            eprintln!(
-                "warning: while no follower runs, its slot keeps WAL until the disk is full: set `max_slot_wal_keep_size`, or end it with --stop"
-            );
+            self.warn(format_args!(
+                "while no follower runs, its slot keeps WAL until the disk is full: set `max_slot_wal_keep_size`, or end it with --stop"
+            ));
         }
         if database.takes_any_standby().await? {
             self.say_once(
@@ -228,58 +254,89 @@ async fn verify_all(followers: &[Follower<'_>]) -> Result<()> {
     worst.into_result()
 }
 
-pub(super) fn follow(args: &FollowArgs) -> Result<()> {
-    let variable = |name: &str| {
-        let (_, value) = config::load::environment().find(|(key, _)| key == name)?;
-        Some(value.to_string_lossy().into_owned())
-    };
-    let address = &Address::parse(&args.database, variable)?;
-    let plans = Plan::all(args, &address.database)?;
-    let commit_bytes = args.commit_size.as_u64() as usize;
-    if !(1 << 10..=limits::REQUEST_BODY_BYTES_MAX).contains(&commit_bytes) {
-        return Err(Error::invalid(format!(
-            "--commit-size: expected 1KiB to 256MiB, found {}",
-            args.commit_size
-        )));
+async fn stop_all(followers: &[Follower<'_>]) -> Result<()> {
+    let mut outcome = Ok(());
+    for follower in followers {
+        outcome = stop::stop(follower).await.and(outcome);
     }
-    let clock = &SystemClock::new();
-    let lookout = &Lookout::new(address);
-    let metrics = Arc::new(Metrics::new(
-        &Vec::from_iter(plans.iter().map(|plan| plan.name.as_str())),
-        clock,
-    )?);
-    with_client(&args.target, async |client| {
+    outcome
+}
+
+/// A run of the command, whose arguments are checked.
+pub struct Follow<'a> {
+    args: &'a FollowArgs,
+    address: Address,
+    plans: Vec<Plan<'a>>,
+    commit_bytes: usize,
+    metrics: Arc<Metrics>,
+}
+
+impl<'a> Follow<'a> {
+    /// `variable` reads the environment, for `PGPASSWORD` and the like. Errors: `InvalidRequest`.
+    pub fn new(args: &'a FollowArgs, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
+        let address = Address::parse(&args.database, variable)?;
+        let plans = Plan::all(args, &address.database)?;
+        let commit_bytes = args.commit_size.as_u64() as usize;
+        if !(1 << 10..=limits::REQUEST_BODY_BYTES_MAX).contains(&commit_bytes) {
+            return Err(Error::invalid(format!(
+                "--commit-size: expected 1KiB to 256MiB, found {}",
+                args.commit_size
+            )));
+        }
+        let names = Vec::from_iter(plans.iter().map(|plan| plan.name.as_str()));
+        let metrics = Arc::new(Metrics::new(&names, &SystemClock::new())?);
+        Ok(Self {
+            args,
+            address,
+            plans,
+            commit_bytes,
+            metrics,
+        })
+    }
+
+    /// The metrics, which the run keeps current.
+    pub fn metrics(&self) -> Arc<Metrics> {
+        Arc::clone(&self.metrics)
+    }
+
+    /// Follows, verifies or stops the tables. Cancel safe: the next run starts from the stored positions.
+    ///
+    /// Errors: those of the database and of the server, unless a follower has started: it then tries again.
+    pub async fn run(self, client: &Client, observer: Observer<'_>) -> Result<()> {
         let client = &client.with_timeout_ms(RESPONSE_MS_MAX);
-        let followers = Vec::from_iter(plans.into_iter().zip(&metrics.tables).map(
-            |(plan, metrics)| Follower {
-                args,
-                address,
+        let clock = &SystemClock::new();
+        let lookout = &Lookout::new(&self.address);
+        let mut followers = Vec::new();
+        for (plan, metrics) in self.plans.into_iter().zip(&self.metrics.tables) {
+            followers.push(Follower {
+                args: self.args,
+                address: &self.address,
                 lookout,
                 client,
+                observer,
                 clock,
                 plan,
                 metrics,
-                limit: Limit::new(commit_bytes),
+                limit: Limit::new(self.commit_bytes),
                 has_started: AtomicBool::new(false),
                 qualified_table: OnceLock::new(),
                 notes: Mutex::new(BTreeSet::new()),
                 charset: Mutex::new(None),
-            },
-        ));
-        if args.verify {
-            return verify_all(&followers).await;
+            });
         }
-        if args.stop {
-            let mut outcome = Ok(());
-            for follower in &followers {
-                outcome = stop::stop(follower).await.and(outcome);
-            }
-            return outcome;
+        if self.args.verify {
+            verify_all(&followers).await
+        } else if self.args.stop {
+            stop_all(&followers).await
+        } else {
+            follow_all(lookout, &followers).await
         }
-        tokio::select! {
-            outcome = follow_all(lookout, &followers) => outcome,
-            outcome = Arc::clone(&metrics).serve(args.metrics_listen.as_deref()) => outcome,
-            () = listen_for_signals(Shutdown::new())? => Ok(()),
-        }
-    })
+    }
+}
+
+/// The address holds a password.
+impl fmt::Debug for Follow<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Follow").finish_non_exhaustive()
+    }
 }

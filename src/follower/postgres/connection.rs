@@ -22,19 +22,19 @@ const LASTING_STATES: [&str; 6] = ["0A000", "28", "3D", "42501", "42601", "42602
 pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Transport for T {}
 
-pub(in crate::cli::follow) struct Connection {
+pub(crate) struct Connection {
     transport: Box<dyn Transport>,
     input: BytesMut,
     error_state: String,
 }
 
 /// An identifier in SQL.
-pub(in crate::cli::follow) fn quote_name(name: &str) -> String {
+pub(crate) fn quote_name(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// A literal in SQL.
-pub(in crate::cli::follow) fn quote_text(text: &str) -> String {
+pub(crate) fn quote_text(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
@@ -140,12 +140,12 @@ impl Connection {
     }
 
     /// Sends statements, whose rows [`next_row`](Self::next_row) then returns.
-    pub(in crate::cli::follow) async fn start(&mut self, sql: &str) -> Result<()> {
+    pub(crate) async fn start(&mut self, sql: &str) -> Result<()> {
         self.send(|output| frontend::query(sql, output)).await
     }
 
     /// The next row, for [`data_row`]; `None` after the last. Cancel safe.
-    pub(in crate::cli::follow) async fn next_row(&mut self) -> Result<Option<Bytes>> {
+    pub(crate) async fn next_row(&mut self) -> Result<Option<Bytes>> {
         loop {
             match self.receive().await? {
                 (b'D', body) => return Ok(Some(body)),

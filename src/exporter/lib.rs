@@ -1,57 +1,29 @@
-//! `elacsym export`: writes all documents of a namespace as of a single seq.
+//! Writes all documents of a namespace of Elacsym, as of a single seq: the command `export`.
 
+mod arguments;
 mod columns;
 mod destination;
 mod iceberg;
 mod nesting;
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::Args;
-use elacsym_client::{Namespace, allowed_rows};
+use elacsym_api::files::schema_file::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
+use elacsym_api::files::table::cell_text;
+use elacsym_client::{Client, Namespace, allowed_rows};
+use elacsym_core::{error, rows, types};
 use serde_json::{Map, Value, json};
 
+pub use self::arguments::ExportArgs;
 use self::columns::ParquetFile;
 use self::destination::{Destination, Output, write_error};
 use self::nesting::ObjectLayout;
-use super::import::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
-use super::output::{Stdout, is_closed};
-use super::target::{TargetArgs, with_client};
 use crate::error::{Error, Result};
-use crate::files::table::cell_text;
 use crate::types::NamespaceName;
 
 /// Documents per request.
 const PAGE_ROWS: usize = 1_000;
-
-#[derive(Debug, Args)]
-pub(super) struct ExportArgs {
-    #[command(flatten)]
-    target: TargetArgs,
-    namespace: String,
-    /// Output file; the schema goes to FILE.schema.json, which `import` reads [default: standard output]
-    #[arg(long, short, value_name = "FILE")]
-    output: Option<PathBuf>,
-    /// ndjson, json, csv, tsv, parquet, or iceberg, which writes only metadata and prints its location [default: from the file extension, otherwise ndjson]
-    #[arg(long)]
-    format: Option<String>,
-    /// Export only documents that match a filter, such as "year >= 1900"
-    #[arg(long, short)]
-    filter: Option<String>,
-    /// Write text that begins with = + - or @ as it is; otherwise it gets a ' in front, so that no spreadsheet runs it
-    #[arg(long)]
-    no_formula_guard: bool,
-    /// With --format iceberg: first rewrite the segments that Iceberg readers would misread
-    #[arg(long)]
-    rewrite: bool,
-    /// With --format iceberg: accept that unsigned integers from 2^63 show as negative
-    #[arg(long)]
-    signed: bool,
-    /// With --format iceberg: show attributes of 16-bit floats, which Iceberg's Java library cannot read
-    #[arg(long)]
-    float16: bool,
-}
 
 /// Writer for the chosen output format.
 enum ExportWriter {
@@ -69,36 +41,48 @@ enum ExportWriter {
     Parquet(Box<ParquetFile>),
 }
 
-/// Writes a namespace to a file. Errors: the server's error; `Unavailable` if the file cannot be written.
-pub(super) fn export(args: &ExportArgs) -> Result<()> {
-    let name = NamespaceName::parse(&args.namespace)?;
-    if args.format.as_deref() == Some(iceberg::FORMAT) {
-        return with_client(&args.target, async |client| {
-            iceberg::export(&client.namespace(&name), args).await
-        });
-    }
-    if args.rewrite || args.signed || args.float16 {
-        return Err(Error::invalid(
-            "--rewrite, --signed and --float16 need --format iceberg",
-        ));
-    }
-    let n_rows = match with_client(&args.target, async |client| {
-        write_rows(&client.namespace(&name), args).await
-    }) {
-        // The reader has all that it wants.
-        Err(_) if is_closed() => return Ok(()),
-        outcome => outcome?,
-    };
-    if let Some(path) = &args.output {
-        eprintln!(
-            "exported {n_rows} documents from `{name}` to {}",
-            path.display()
-        );
-    }
-    Ok(())
+/// The receiver of notes on the progress, and on what is left out.
+pub type Observer<'a> = &'a (dyn Fn(&str) + Sync);
+
+/// An export whose arguments are checked.
+#[derive(Debug)]
+pub struct Export<'a> {
+    args: &'a ExportArgs,
+    name: NamespaceName,
 }
 
-async fn write_rows(namespace: &Namespace, args: &ExportArgs) -> Result<u64> {
+impl<'a> Export<'a> {
+    /// Errors: `InvalidRequest`.
+    pub fn new(args: &'a ExportArgs) -> Result<Self> {
+        let name = NamespaceName::parse(&args.namespace)?;
+        iceberg::check_flags(args)?;
+        Ok(Self { args, name })
+    }
+
+    /// Writes the file of `--output`, or else to `stream`. Errors: those of the server; `Unavailable` if the output cannot be written.
+    pub async fn run(
+        self,
+        client: &Client,
+        stream: Box<dyn Write + Send>,
+        tell: Observer<'_>,
+    ) -> Result<()> {
+        let namespace = client.namespace(&self.name);
+        if iceberg::is_chosen(self.args) {
+            return iceberg::export(&namespace, self.args, stream, tell).await;
+        }
+        let n_rows = write_rows(&namespace, self.args, stream).await?;
+        if let Some(path) = &self.args.output {
+            tell(&format!(
+                "exported {n_rows} documents from `{}` to {}",
+                self.name,
+                path.display()
+            ));
+        }
+        Ok(())
+    }
+}
+
+async fn write_rows(namespace: &Namespace, args: &ExportArgs, stream: Output) -> Result<u64> {
     let mut schema = schema_with_metric(namespace).await?;
     let destination = args
         .output
@@ -107,7 +91,7 @@ async fn write_rows(namespace: &Namespace, args: &ExportArgs) -> Result<u64> {
         .transpose()?;
     let output = destination
         .as_ref()
-        .map_or_else(|| Ok(Box::new(Stdout) as Output), Destination::output)?;
+        .map_or(Ok(stream), Destination::output)?;
     let (mut output, mut nesting) = (open_writer(args, &schema, output)?, ObjectLayout::default());
     let mut body = json!({
         "rank_by": ["id", "asc"], "include_attributes": true, "cursor": true,

@@ -1,5 +1,6 @@
-//! `elacsym evaluate`: asks judged questions with several settings, and compares the answers.
+//! Asks Elacsym judged questions with several settings, and compares the answers: the command `evaluate`.
 
+mod arguments;
 mod formats;
 mod measures;
 mod records;
@@ -9,22 +10,22 @@ mod settings;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::Args;
 use elacsym_api::files::text::Text;
-use elacsym_client::{Namespace, QueryReply};
+use elacsym_client::{Client, Namespace, QueryReply, search_options};
+use elacsym_types::{error, types};
 use flate2::bufread::MultiGzDecoder;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 
+pub use self::arguments::EvaluateArgs;
 use self::formats::{parse_judgments, parse_questions};
 use self::measures::{Grades, Measures};
 use self::records::id_text;
-use self::report::{Report, Run};
+pub use self::report::Report;
+use self::report::Run;
 use self::settings::Variant;
-use super::query::search_options;
-use super::target::{TargetArgs, with_client};
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
@@ -33,96 +34,71 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const QUERY_CONCURRENCY: usize = 4;
 
-#[derive(Debug, Args)]
-pub(super) struct EvaluateArgs {
-    #[command(flatten)]
-    target: TargetArgs,
-    namespace: String,
-    /// The questions: BEIR's queries.jsonl or its folder, TREC's topics, or lines of an id, a tab and a text
-    questions: PathBuf,
-    /// The judgments: BEIR's or TREC's qrels [default: qrels/test.tsv in the folder of the questions]
-    judgments: Option<PathBuf>,
-    /// Compare the search box with this weight of meaning, 0 to 1; may be repeated
-    #[arg(long, value_name = "WEIGHT", value_delimiter = ',')]
-    semantic: Vec<f64>,
-    /// Compare these fields of a query, in which "$question" is the question; may be repeated
-    #[arg(long, value_name = "[NAME=]JSON")]
-    setting: Vec<String>,
-    /// Compare this namespace too, such as a branch; may be repeated
-    #[arg(long, value_name = "NAMESPACE")]
-    compare: Vec<String>,
-    /// The attribute that the judgments name, if rows are chunks of the judged documents [default: id]
-    #[arg(long, value_name = "ATTRIBUTE")]
-    document: Option<String>,
-    /// The number of results that nDCG and MRR count
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
-    cutoff: u16,
-    /// The number of results that recall counts
-    #[arg(long, default_value_t = 100)]
-    depth: u16,
-    /// The number of questions to print that lost most
-    #[arg(long, default_value_t = 5)]
-    worst: usize,
-    /// Print JSON, with the measures of every question
-    #[arg(long)]
-    json: bool,
-}
-
 /// A question that has a relevant document.
+#[derive(Debug)]
 struct Question {
     id: String,
     text: String,
     grades: Grades,
 }
 
-/// Runs `evaluate`. Errors: `InvalidRequest` for the files and the settings; the server's error.
-pub(super) fn evaluate(args: &EvaluateArgs) -> Result<()> {
-    if args.depth < args.cutoff {
-        return Err(Error::invalid(format!(
-            "--depth: expected at least --cutoff, {}, found {}",
-            args.cutoff, args.depth
-        )));
+/// The receiver of warnings.
+pub type Observer<'a> = &'a (dyn Fn(&str) + Sync);
+
+/// An evaluation whose arguments are checked, and whose files are read.
+#[derive(Debug)]
+pub struct Evaluation<'a> {
+    args: &'a EvaluateArgs,
+    names: Vec<NamespaceName>,
+    settings: Vec<Variant>,
+    questions: Vec<Question>,
+}
+
+impl<'a> Evaluation<'a> {
+    /// Blocks. Errors: `InvalidRequest` for the files and the settings.
+    pub fn new(args: &'a EvaluateArgs, tell: Observer<'_>) -> Result<Self> {
+        if args.depth < args.cutoff {
+            return Err(Error::invalid(format!(
+                "--depth: expected at least --cutoff, {}, found {}",
+                args.cutoff, args.depth
+            )));
+        }
+        let names = [&args.namespace].into_iter().chain(&args.compare);
+        Ok(Self {
+            args,
+            names: names
+                .map(|name| NamespaceName::parse(name))
+                .collect::<Result<_>>()?,
+            settings: parse_settings(args)?,
+            questions: read_questions(args, tell)?,
+        })
     }
-    let names = [&args.namespace].into_iter().chain(&args.compare);
-    let names: Vec<_> = names
-        .map(|name| NamespaceName::parse(name))
-        .collect::<Result<_>>()?;
-    let settings = parse_settings(args)?;
-    let questions = read_questions(args)?;
-    let runs = with_client(&args.target, async |client| {
+
+    /// Asks every question in each namespace with each setting. Errors: those of the server.
+    pub async fn run(self, client: &Client, tell: Observer<'_>) -> Result<Report> {
         let mut runs = Vec::new();
-        for name in &names {
-            for setting in &settings {
-                let label = match (names.len(), settings.len()) {
+        for name in &self.names {
+            let namespace = client.namespace(name);
+            for setting in &self.settings {
+                let label = match (self.names.len(), self.settings.len()) {
                     (1, _) => setting.label.clone(),
                     (_, 1) => name.to_string(),
                     _ => format!("{name}: {}", setting.label),
                 };
-                let measures = measure(&client.namespace(name), setting, &questions, args).await;
+                let measures = measure(&namespace, setting, &self.questions, self.args, tell).await;
                 runs.push(Run {
                     measures: measures.map_err(|error| error.within(&format!("`{label}`")))?,
                     label,
                 });
             }
         }
-        Ok(runs)
-    })?;
-    let report = Report {
-        questions: &questions,
-        runs,
-        cutoff: args.cutoff.into(),
-        depth: args.depth.into(),
-    };
-    if args.json {
-        println!("{}", report.to_json());
-    } else {
-        println!(
-            "{} questions\n{}",
-            questions.len(),
-            report.to_lines(args.worst).join("\n")
-        );
+        Ok(Report {
+            questions: self.questions,
+            runs,
+            cutoff: self.args.cutoff.into(),
+            depth: self.args.depth.into(),
+        })
     }
-    Ok(())
 }
 
 /// The settings of the flags, or else the default.
@@ -142,7 +118,7 @@ fn parse_settings(args: &EvaluateArgs) -> Result<Vec<Variant>> {
     Ok(settings)
 }
 
-fn read_questions(args: &EvaluateArgs) -> Result<Vec<Question>> {
+fn read_questions(args: &EvaluateArgs, tell: Observer<'_>) -> Result<Vec<Question>> {
     let questions_path = match args.questions.is_dir() {
         true => args.questions.join("queries.jsonl"),
         false => args.questions.clone(),
@@ -172,11 +148,11 @@ fn read_questions(args: &EvaluateArgs) -> Result<Vec<Question>> {
             texts.keys().next().map_or("", String::as_str)
         ))),
         Some(id) => {
-            eprintln!(
-                "elacsym: {} judged questions are left out, since `{}` lacks them, such as `{id:.64}`",
+            tell(&format!(
+                "{} judged questions are left out, since `{}` lacks them, such as `{id:.64}`",
                 unknown_ids.len(),
                 paths.1
-            );
+            ));
             Ok(questions)
         }
         None => Ok(questions),
@@ -216,6 +192,7 @@ async fn measure(
     setting: &Variant,
     questions: &[Question],
     args: &EvaluateArgs,
+    tell: Observer<'_>,
 ) -> Result<Vec<Measures>> {
     let name = namespace.name();
     let attribute = args.document.as_deref().unwrap_or("id");
@@ -241,9 +218,9 @@ async fn measure(
     let (rankings, lacks_vectors): (Vec<Vec<String>>, Vec<bool>) =
         answers.buffered(QUERY_CONCURRENCY).try_collect().await?;
     if lacks_vectors.contains(&true) {
-        eprintln!(
-            "elacsym: some documents of `{name}` are not embedded yet, and were found only by their words"
-        );
+        tell(&format!(
+            "some documents of `{name}` are not embedded yet, and were found only by their words"
+        ));
     }
     let pairs = || rankings.iter().zip(questions);
     let has_judged_result = pairs()
@@ -254,11 +231,11 @@ async fn measure(
         .next()
         .filter(|_| !has_judged_result)
     {
-        eprintln!(
-            "elacsym: no result of `{name}` is judged: a result has the {attribute} `{id:.64}`, and a judgment names `{:.64}`; \
+        tell(&format!(
+            "no result of `{name}` is judged: a result has the {attribute} `{id:.64}`, and a judgment names `{:.64}`; \
              --document chooses the attribute",
             questions[0].grades.keys().next().map_or("", String::as_str)
-        );
+        ));
     }
     Ok(pairs()
         .map(|(ranking, question)| Measures::new(ranking, &question.grades, args.cutoff.into()))

@@ -16,7 +16,7 @@ const SESSION_SQL: &str = "SET lock_timeout = '1s'; SET idle_session_timeout = '
 
 /// The process of PostgreSQL that serves a connection. After a restart its number alone may be that of an application's.
 #[derive(Debug, Clone, Default, Deserialize)]
-pub(in crate::cli::follow) struct Backend {
+pub(crate) struct Backend {
     pid: i32,
     start: String,
 }
@@ -39,25 +39,25 @@ impl Backend {
 
 /// The waits for locks in which a backend takes part.
 #[derive(Debug, Default, Deserialize)]
-pub(in crate::cli::follow) struct LockWaits {
+pub(crate) struct LockWaits {
     /// Whether another statement waits for the backend's lock on a table, a partition or an index.
-    pub(in crate::cli::follow) is_blocking: bool,
+    pub(crate) is_blocking: bool,
     /// The transactions for which the backend waits, in words.
-    pub(in crate::cli::follow) blockers: Option<String>,
+    pub(crate) blockers: Option<String>,
 }
 
 /// A publication of updates or deletes.
 #[derive(Debug, Deserialize)]
-pub(in crate::cli::follow) struct Publication {
-    pub(in crate::cli::follow) name: String,
+pub(crate) struct Publication {
+    pub(crate) name: String,
     /// The transaction that last altered it.
     version: String,
-    pub(in crate::cli::follow) is_owned: bool,
+    pub(crate) is_owned: bool,
     /// Whether it leaves out generated columns although PostgreSQL could send them. It then forbids `UPDATE` and `DELETE` once a
     /// replica identity has such a column.
-    pub(in crate::cli::follow) lacks_generated: bool,
+    pub(crate) lacks_generated: bool,
     /// Whether it forbids `UPDATE` and `DELETE` on a table, and would with any options.
-    pub(in crate::cli::follow) is_harmful: bool,
+    pub(crate) is_harmful: bool,
 }
 
 /// Describes the publications among `$1`, as a list of [`Publication`].
@@ -70,18 +70,18 @@ fn publications_sql() -> String {
 }
 
 /// The statement that adds the generated columns to a publication.
-pub(in crate::cli::follow) fn publish_generated_sql(publication: &str) -> String {
+pub(crate) fn publish_generated_sql(publication: &str) -> String {
     format!("ALTER PUBLICATION {publication} SET (publish_generated_columns = stored)")
 }
 
-pub(in crate::cli::follow) struct Lookout<'a> {
+pub(crate) struct Lookout<'a> {
     address: &'a Address,
     /// `None` before the first query, and after one that failed or was cancelled.
     connection: Mutex<Option<Connection>>,
 }
 
 impl<'a> Lookout<'a> {
-    pub(in crate::cli::follow) fn new(address: &'a Address) -> Self {
+    pub(crate) fn new(address: &'a Address) -> Self {
         Self {
             address,
             connection: Mutex::new(None),
@@ -109,25 +109,19 @@ impl<'a> Lookout<'a> {
     }
 
     /// The publications that exist among some.
-    pub(in crate::cli::follow) async fn publications(
-        &self,
-        names: &[&str],
-    ) -> Result<Vec<Publication>> {
+    pub(crate) async fn publications(&self, names: &[&str]) -> Result<Vec<Publication>> {
         self.ask(&format!("EXECUTE publications('{{{}}}')", names.join(",")))
             .await
     }
 
-    pub(in crate::cli::follow) async fn withdraw(&self, publication: &Publication) -> Result<()> {
+    pub(crate) async fn withdraw(&self, publication: &Publication) -> Result<()> {
         let sql = format!("DROP PUBLICATION IF EXISTS {}", publication.name);
         self.ask(&publication_change(&sql)).await
     }
 
     /// Adds the generated columns. No change of a row is lost by that, so a comment lets `table.sql` report the identity from before,
     /// and no new copy follows.
-    pub(in crate::cli::follow) async fn publish_generated(
-        &self,
-        publication: &Publication,
-    ) -> Result<()> {
+    pub(crate) async fn publish_generated(&self, publication: &Publication) -> Result<()> {
         let Publication { name, version, .. } = publication;
         let sql = format!(
             "{}; COMMENT ON PUBLICATION {name} IS 'Continues version {version}'",
@@ -136,7 +130,7 @@ impl<'a> Lookout<'a> {
         self.ask(&publication_change(&sql)).await
     }
 
-    pub(in crate::cli::follow) async fn lock_waits(&self, backend: &Backend) -> Result<LockWaits> {
+    pub(crate) async fn lock_waits(&self, backend: &Backend) -> Result<LockWaits> {
         let sql = format!(
             "SELECT json_build_object(
                 'is_blocking', EXISTS (SELECT FROM pg_locks
@@ -152,7 +146,7 @@ impl<'a> Lookout<'a> {
     }
 
     /// Ends a backend of this process. One that sorts or waits would not notice that its connection was closed.
-    pub(in crate::cli::follow) async fn terminate(&self, backend: &Backend) -> Result<()> {
+    pub(crate) async fn terminate(&self, backend: &Backend) -> Result<()> {
         let sql = format!(
             "SELECT to_json(pg_terminate_backend(pid)) FROM {}",
             backend.source()

@@ -9,50 +9,50 @@ use crate::error::{Error, Result};
 pub(super) const DESCRIPTION_SQL: &str = include_str!("table.sql");
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub(in crate::cli::follow) struct Column {
-    pub(in crate::cli::follow) name: String,
-    pub(in crate::cli::follow) number: i16,
-    pub(in crate::cli::follow) type_id: u32,
-    pub(in crate::cli::follow) modifier: i32,
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) number: i16,
+    pub(crate) type_id: u32,
+    pub(crate) modifier: i32,
     /// The type beneath domains and an array, and its modifier.
-    pub(in crate::cli::follow) base_type: String,
-    pub(in crate::cli::follow) base_modifier: i32,
-    pub(in crate::cli::follow) is_array: bool,
+    pub(crate) base_type: String,
+    pub(crate) base_modifier: i32,
+    pub(crate) is_array: bool,
     /// A hash of the labels of an enum, which can be renamed without a change to any row.
-    pub(in crate::cli::follow) labels: Option<String>,
+    pub(crate) labels: Option<String>,
     /// A hash of the composite types and enums within its type, which decide how a value is printed.
-    pub(in crate::cli::follow) definition: Option<String>,
+    pub(crate) definition: Option<String>,
     /// For a column of the key, the schema of its comparison operators, unless that is `pg_catalog`.
-    pub(in crate::cli::follow) operator_schema: Option<String>,
+    pub(crate) operator_schema: Option<String>,
     /// The type in which its values are compared, where PostgreSQL infers none: a composite type, or an enum beneath a domain.
-    pub(in crate::cli::follow) comparison_type: Option<String>,
+    pub(crate) comparison_type: Option<String>,
     /// The id of its collation, or 0.
-    pub(in crate::cli::follow) collation: u32,
+    pub(crate) collation: u32,
     /// The transaction that last altered it.
-    pub(in crate::cli::follow) version: String,
-    pub(in crate::cli::follow) is_generated: bool,
+    pub(crate) version: String,
+    pub(crate) is_generated: bool,
     is_virtual: bool,
-    pub(in crate::cli::follow) is_readable: bool,
+    pub(crate) is_readable: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub(in crate::cli::follow) struct Table {
-    pub(in crate::cli::follow) id: u32,
+pub(crate) struct Table {
+    pub(crate) id: u32,
     /// With its schema, and quoted for SQL.
-    pub(in crate::cli::follow) name: String,
+    pub(crate) name: String,
     kind: char,
     /// The number of its file, which a rewrite changes.
-    pub(in crate::cli::follow) file: u32,
+    pub(crate) file: u32,
     /// A hash of its partitions and their files. Attaching, detaching or truncating one sends no rows.
-    pub(in crate::cli::follow) partitions: Option<String>,
+    pub(crate) partitions: Option<String>,
     /// A hash of the transactions that attached the partitions, which tells of one that was detached for a while.
-    pub(in crate::cli::follow) attachments: String,
+    pub(crate) attachments: String,
     /// The tables that inherit from it, other than partitions.
-    pub(in crate::cli::follow) children: Vec<String>,
+    pub(crate) children: Vec<String>,
     /// The columns of the primary key, or else of the index that is the replica identity.
-    pub(in crate::cli::follow) key: Vec<i16>,
+    pub(crate) key: Vec<i16>,
     /// The id of the key's constraint, if a replica identity is `FULL`. Rows may have shared a key between one constraint and the next.
-    pub(in crate::cli::follow) key_id: Option<u32>,
+    pub(crate) key_id: Option<u32>,
     is_key_primary: bool,
     is_key_deferrable: bool,
     /// The table or a partition, if its changes are not in the log.
@@ -65,23 +65,23 @@ pub(in crate::cli::follow) struct Table {
     pub(super) may_publish: bool,
     pub(super) has_row_security: bool,
     /// The identity of the publication, if that has all changes of the table.
-    pub(in crate::cli::follow) publication: Option<String>,
+    pub(crate) publication: Option<String>,
     pub(super) publication_lacks_generated: bool,
-    pub(in crate::cli::follow) columns: Vec<Column>,
+    pub(crate) columns: Vec<Column>,
 }
 
 impl Table {
-    pub(in crate::cli::follow) fn is_partitioned(&self) -> bool {
+    pub(crate) fn is_partitioned(&self) -> bool {
         self.kind == 'p'
     }
 
     /// Whether PostgreSQL can send the changes of a column.
-    pub(in crate::cli::follow) fn can_send(&self, column: &Column) -> bool {
+    pub(crate) fn can_send(&self, column: &Column) -> bool {
         !column.is_generated || (self.can_publish_generated && !column.is_virtual)
     }
 
     /// The table in a `FROM`, without those that inherit from it.
-    pub(in crate::cli::follow) fn source(&self) -> String {
+    pub(crate) fn source(&self) -> String {
         let only = if self.is_partitioned() { "" } else { "ONLY " };
         format!("{only}{}", self.name)
     }
@@ -102,7 +102,7 @@ impl Table {
     }
 
     /// Publishing a table without a fit key makes the application's own updates fail. Errors: `InvalidRequest`.
-    pub(in crate::cli::follow) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let name = &self.name;
         let problem = if !matches!(self.kind, 'r' | 'p') {
             "expected a table, found a view or another object: follow the table beneath it"

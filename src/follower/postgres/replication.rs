@@ -13,7 +13,7 @@ use crate::types::Timestamp;
 use crate::types::position::Lsn;
 
 /// Names the cluster and its timeline. Positions of another one mean nothing here.
-pub(in crate::cli::follow) async fn identify_system(address: &Address) -> Result<String> {
+pub(crate) async fn identify_system(address: &Address) -> Result<String> {
     let row = Connection::open(address, true)
         .await?
         .run("IDENTIFY_SYSTEM")
@@ -22,15 +22,15 @@ pub(in crate::cli::follow) async fn identify_system(address: &Address) -> Result
 }
 
 /// A transaction that sees exactly the commits before a position.
-pub(in crate::cli::follow) struct Snapshot {
-    pub(in crate::cli::follow) connection: Connection,
-    pub(in crate::cli::follow) backend: Backend,
-    pub(in crate::cli::follow) position: Lsn,
+pub(crate) struct Snapshot {
+    pub(crate) connection: Connection,
+    pub(crate) backend: Backend,
+    pub(crate) position: Lsn,
 }
 
 impl Snapshot {
     /// Opens the connection for [`take`](Self::take).
-    pub(in crate::cli::follow) async fn connect(address: &Address) -> Result<Self> {
+    pub(crate) async fn connect(address: &Address) -> Result<Self> {
         let mut connection = Connection::open(address, true).await?;
         let backend = Backend::of(&mut connection).await?;
         Ok(Self {
@@ -42,7 +42,7 @@ impl Snapshot {
 
     /// Creates a slot, which waits for the open transactions, and locks the table against migrations. A temporary slot ends with
     /// the connection.
-    pub(in crate::cli::follow) async fn take(
+    pub(crate) async fn take(
         &mut self,
         slot: &str,
         is_temporary: bool,
@@ -67,30 +67,22 @@ impl Snapshot {
     }
 
     /// Ends the transaction and its lock, and keeps a temporary slot.
-    pub(in crate::cli::follow) async fn end(&mut self) -> Result<()> {
+    pub(crate) async fn end(&mut self) -> Result<()> {
         self.connection.run("COMMIT").await.map(drop)
     }
 
     /// After [`end`](Self::end), reads the later changes from its temporary slot.
-    pub(in crate::cli::follow) async fn into_stream(
-        self,
-        slot: &str,
-        publication: &str,
-    ) -> Result<Stream> {
+    pub(crate) async fn into_stream(self, slot: &str, publication: &str) -> Result<Stream> {
         Stream::start(self.connection, slot, publication, self.position).await
     }
 }
 
 /// The transactions that commit after a position, in order.
-pub(in crate::cli::follow) struct Stream(Connection);
+pub(crate) struct Stream(Connection);
 
 impl Stream {
     /// Opens a slot, whose publication has the same name.
-    pub(in crate::cli::follow) async fn open(
-        address: &Address,
-        slot: &str,
-        position: Lsn,
-    ) -> Result<Self> {
+    pub(crate) async fn open(address: &Address, slot: &str, position: Lsn) -> Result<Self> {
         Self::start(Connection::open(address, true).await?, slot, slot, position).await
     }
 
@@ -111,7 +103,7 @@ impl Stream {
     }
 
     /// The contents of the next message. Cancel safe.
-    pub(in crate::cli::follow) async fn next(&mut self) -> Result<Bytes> {
+    pub(crate) async fn next(&mut self) -> Result<Bytes> {
         match self.0.receive().await? {
             (b'd', body) => Ok(body),
             _ => Err(Error::unavailable("PostgreSQL has ended the stream")),
@@ -119,7 +111,7 @@ impl Stream {
     }
 
     /// Lets PostgreSQL discard its log up to `position`. With `needs_reply`, it answers with a keepalive.
-    pub(in crate::cli::follow) async fn confirm(
+    pub(crate) async fn confirm(
         &mut self,
         position: Lsn,
         now: Timestamp,

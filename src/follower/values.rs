@@ -3,8 +3,8 @@
 use serde_json::{Map, Value, json};
 
 use super::postgres::Column;
-use crate::rows::json;
 use crate::types::limits;
+use elacsym_core::rows::json;
 
 /// The digits of a `numeric` that always fit an `int`.
 const INTEGER_DIGITS_MAX: i32 = 18;

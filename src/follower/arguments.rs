@@ -1,79 +1,76 @@
-//! The flags of `follow`, which every build has so that it can name the missing feature.
+//! The flags of `elacsym follow`.
 
 use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::Args;
 
-use super::target::TargetArgs;
-
+/// The tables to follow, and how their columns are stored.
 #[derive(Debug, Args)]
-#[cfg_attr(
-    not(feature = "postgres"),
-    allow(dead_code, reason = "only the help shows them")
-)]
 #[command(
     after_help = "With several tables, put its namespace before each column, as in --search items.title."
 )]
-pub(super) struct FollowArgs {
+pub struct FollowArgs {
     /// The database, as in postgres://USER@HOST/NAME?sslmode=verify-full. The password may be in PGPASSWORD
     #[arg(
         value_name = "POSTGRES_URL",
         env = "POSTGRES_URL",
         hide_env_values = true
     )]
-    pub(super) database: String,
+    pub(crate) database: String,
     /// A table, as in public.items; may be repeated
     #[arg(long = "table", value_name = "NAME", required = true)]
-    pub(super) tables: Vec<String>,
+    pub(crate) tables: Vec<String>,
     /// The name under which a table is searched, once for each --table [default: the table's]
     #[arg(long = "namespace", short = 'n', value_name = "NAME")]
-    pub(super) namespaces: Vec<String>,
+    pub(crate) namespaces: Vec<String>,
     /// Follow only the key and these columns
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
-    pub(super) columns: Vec<String>,
+    pub(crate) columns: Vec<String>,
     /// Give a column's attribute another name; may be repeated
     #[arg(long, value_name = "COLUMN=NAME")]
-    pub(super) rename: Vec<String>,
+    pub(crate) rename: Vec<String>,
     /// Index these columns for full-text search
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
-    pub(super) search: Vec<String>,
+    pub(crate) search: Vec<String>,
     /// Have a model of the server embed a column; may be repeated
     #[arg(long, value_name = "COLUMN=MODEL")]
-    pub(super) embed: Vec<String>,
+    pub(crate) embed: Vec<String>,
     /// Store these columns as PostgreSQL prints them, such as a numeric with all its digits
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
-    pub(super) as_string: Vec<String>,
+    pub(crate) as_string: Vec<String>,
     /// Store these arrays as JSON, which can hold nulls and more dimensions
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
-    pub(super) as_json: Vec<String>,
+    pub(crate) as_json: Vec<String>,
     /// The distance of vectors
     #[arg(long, value_name = "NAME", default_value = "cosine_distance", value_parser = ["cosine_distance", "euclidean_squared", "dot_product"])]
-    pub(super) metric: String,
+    pub(crate) metric: String,
     /// Compare each table with its namespace, print the rows that differ, and exit: with 0 only if none does
     #[arg(long)]
-    pub(super) verify: bool,
+    pub(crate) verify: bool,
     /// With --verify: correct those rows
     #[arg(long, requires = "verify")]
-    pub(super) repair: bool,
+    pub(crate) repair: bool,
     /// End the following: drop the slots and publications, keep the documents, and exit
     #[arg(long, conflicts_with = "verify")]
-    pub(super) stop: bool,
-    /// Serve the lag and the retained WAL to Prometheus, at /metrics of this address
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(super) metrics_listen: Option<String>,
+    pub(crate) stop: bool,
     /// The start of the names of slots and publications. Two deployments that follow one table need different ones
     #[arg(long, value_name = "NAME", default_value = "elacsym")]
-    pub(super) slot_prefix: String,
+    pub(crate) slot_prefix: String,
     /// The most that one commit holds. A larger transaction becomes visible in parts
     #[arg(long, value_name = "SIZE", default_value = "16MiB")]
-    pub(super) commit_size: ByteSize,
+    pub(crate) commit_size: ByteSize,
     /// The least time between two commits, each of which is a write to the bucket
     #[arg(long, value_name = "DURATION", default_value = "20ms", value_parser = humantime::parse_duration)]
-    pub(super) commit_interval: Duration,
+    pub(crate) commit_interval: Duration,
     /// The same while only other tables change. A query with postgres_lsn may wait this long
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = humantime::parse_duration)]
-    pub(super) idle_interval: Duration,
-    #[command(flatten)]
-    pub(super) target: TargetArgs,
+    pub(crate) idle_interval: Duration,
+}
+
+impl FollowArgs {
+    /// Whether the command runs until it is ended, unlike `--verify` and `--stop`.
+    pub fn is_continuous(&self) -> bool {
+        !self.verify && !self.stop
+    }
 }

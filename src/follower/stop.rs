@@ -59,12 +59,11 @@ pub(super) async fn stop(follower: &Follower<'_>) -> Result<()> {
     database.drop_slot().await?;
     let slot = &follower.plan.slot;
     if had_slot {
-        println!(
-            "{}: dropped the slot `{slot}`; the documents stay",
-            follower.plan.name
-        );
+        follower.report(format_args!(
+            "dropped the slot `{slot}`; the documents stay"
+        ));
     } else {
-        println!("{}: found no slot `{slot}`", follower.plan.name);
+        follower.report(format_args!("found no slot `{slot}`"));
     }
     if let Err(error) = database.drop_publication().await {
         follower.say(format_args!(

@@ -113,8 +113,12 @@ pub(super) async fn watch_publications(
             continue;
         };
         let failure = error.chain();
-        if last_failure.as_ref() != Some(&failure) {
-            eprintln!("warning: cannot watch the publications: {failure}; trying again");
+        if last_failure.as_ref() != Some(&failure)
+            && let Some(follower) = followers.first()
+        {
+            follower.warn(format_args!(
+                "cannot watch the publications: {failure}; trying again"
+            ));
         }
         last_failure = Some(failure);
         sleep_ms(RETRY_MS).await;

@@ -10,21 +10,24 @@ use super::measures::Measures;
 const TEXT_COLUMNS: usize = 90;
 
 /// The measures of a setting for each question.
+#[derive(Debug)]
 pub(super) struct Run {
     pub(super) label: String,
     pub(super) measures: Vec<Measures>,
 }
 
 /// All runs, of which the first is the baseline.
-pub(super) struct Report<'a> {
-    pub(super) questions: &'a [Question],
+#[derive(Debug)]
+pub struct Report {
+    pub(super) questions: Vec<Question>,
     pub(super) runs: Vec<Run>,
     pub(super) cutoff: usize,
     pub(super) depth: usize,
 }
 
-impl Report<'_> {
-    pub(super) fn to_json(&self) -> Value {
+impl Report {
+    /// The means of each run, and the measures of every question.
+    pub fn to_json(&self) -> Value {
         let settings = self.runs.iter().map(|run| {
             let by_question = self.questions.iter().zip(&run.measures);
             let mut setting = json!(Measures::mean(&run.measures));
@@ -38,7 +41,7 @@ impl Report<'_> {
     }
 
     /// The table of means, and up to `n_worst` questions for each comparison.
-    pub(super) fn to_lines(&self, n_worst: usize) -> Vec<String> {
+    pub fn to_lines(&self, n_worst: usize) -> Vec<String> {
         let labels = self.runs.iter().map(|run| measure_text_width(&run.label));
         let width = labels.fold("setting".len(), usize::max);
         let row = |label: &str, cells: Vec<String>| {
@@ -57,7 +60,10 @@ impl Report<'_> {
         if !others.is_empty() {
             headings.extend(["better", "worse"].map(str::to_owned));
         }
-        let mut lines = vec![row("setting", headings)];
+        let mut lines = vec![
+            format!("{} questions", self.questions.len()),
+            row("setting", headings),
+        ];
         for (position, run) in self.runs.iter().enumerate() {
             let mean = Measures::mean(&run.measures);
             let mut cells = Vec::from(

@@ -1,21 +1,18 @@
 //! The follower's own metrics, which tell of a growing slot also while no server takes writes.
 
-use std::sync::Arc;
-
 use prometheus::core::Collector;
 use prometheus::{
     GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
 };
-use tokio::net::TcpListener;
 
 use crate::error::{Error, Result};
-use crate::runtime::{EventLoops, SystemClock};
+use crate::runtime::SystemClock;
 use crate::types::Clock;
 
 const LABELS: &[&str] = &["namespace"];
 
 /// The series of one table.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(super) struct TableMetrics {
     name: String,
     /// The time of the database up to which the namespace is current, in milliseconds since the epoch.
@@ -34,7 +31,9 @@ impl TableMetrics {
     }
 }
 
-pub(super) struct Metrics {
+/// The lag, the retained WAL and the counts of each table.
+#[derive(Debug)]
+pub struct Metrics {
     registry: Registry,
     lag_seconds: GaugeVec,
     pub(super) tables: Vec<TableMetrics>,
@@ -108,7 +107,8 @@ impl Metrics {
         })
     }
 
-    fn render(&self) -> String {
+    /// Returns the metrics in Prometheus's text format.
+    pub fn render(&self) -> String {
         for table in &self.tables {
             self.lag_seconds
                 .with_label_values(&[&table.name])
@@ -117,25 +117,5 @@ impl Metrics {
         TextEncoder::new()
             .encode_to_string(&self.registry.gather())
             .unwrap_or_default()
-    }
-
-    /// Serves them for ever. Errors: `InvalidRequest` if the address cannot be used.
-    pub(super) async fn serve(self: Arc<Self>, address: Option<&str>) -> Result<()> {
-        if let Some(address) = address {
-            let socket = TcpListener::bind(address).await;
-            let socket = socket.map_err(|error| {
-                Error::invalid(format!("--metrics-listen: cannot listen on `{address}`"))
-                    .with_source(error)
-            })?;
-            let router = crate::http::metrics_router(move || self.render());
-            crate::http::serve(
-                socket,
-                router,
-                &EventLoops::start(1)?,
-                std::future::pending(),
-            )
-            .await;
-        }
-        std::future::pending().await
     }
 }

@@ -11,7 +11,7 @@ const EPOCH_MS: i64 = 946_684_800_000;
 
 /// The value of a column in a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::cli::follow) enum Cell<'a> {
+pub(crate) enum Cell<'a> {
     Null,
     /// A large value that an update has left as it was, and which is not sent.
     Unchanged,
@@ -30,23 +30,23 @@ impl<'a> Cell<'a> {
 }
 
 #[derive(Debug)]
-pub(in crate::cli::follow) struct SentColumn<'a> {
-    pub(in crate::cli::follow) name: &'a [u8],
-    pub(in crate::cli::follow) type_id: u32,
-    pub(in crate::cli::follow) modifier: i32,
+pub(crate) struct SentColumn<'a> {
+    pub(crate) name: &'a [u8],
+    pub(crate) type_id: u32,
+    pub(crate) modifier: i32,
     /// Whether it is part of the replica identity.
-    pub(in crate::cli::follow) is_identity: bool,
+    pub(crate) is_identity: bool,
 }
 
 /// The columns of the rows that follow.
 #[derive(Debug)]
-pub(in crate::cli::follow) struct Relation<'a> {
-    pub(in crate::cli::follow) table: u32,
-    pub(in crate::cli::follow) columns: Vec<SentColumn<'a>>,
+pub(crate) struct Relation<'a> {
+    pub(crate) table: u32,
+    pub(crate) columns: Vec<SentColumn<'a>>,
 }
 
 #[derive(Debug)]
-pub(in crate::cli::follow) enum Message<'a> {
+pub(crate) enum Message<'a> {
     /// All transactions that ended before `end` were sent.
     Keepalive {
         end: Lsn,
@@ -203,13 +203,13 @@ fn unreadable() -> Error {
 
 impl<'a> Message<'a> {
     /// Reads the contents of a message of the stream.
-    pub(in crate::cli::follow) fn parse(bytes: &'a [u8]) -> Result<Self> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self> {
         Reader(bytes).message().ok_or_else(unreadable)
     }
 }
 
 /// Reads a row of a query.
-pub(in crate::cli::follow) fn data_row(bytes: &[u8]) -> Result<Vec<Cell<'_>>> {
+pub(crate) fn data_row(bytes: &[u8]) -> Result<Vec<Cell<'_>>> {
     let mut reader = Reader(bytes);
     let n_cells = reader.count().ok_or_else(unreadable)?;
     (0..n_cells)

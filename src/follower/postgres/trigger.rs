@@ -14,12 +14,12 @@ use crate::error::Result;
 pub(super) const HARMFUL_SQL: &str = include_str!("harmful.sql");
 
 #[derive(Debug, Clone, Copy, Deserialize)]
-pub(in crate::cli::follow) struct TriggerStatus {
+pub(crate) struct TriggerStatus {
     /// Also true of a trigger that an administrator has disabled, which the follower leaves so.
-    pub(in crate::cli::follow) exists: bool,
-    pub(in crate::cli::follow) has_schema: bool,
+    pub(crate) exists: bool,
+    pub(crate) has_schema: bool,
     /// Only a superuser may create or drop an event trigger.
-    pub(in crate::cli::follow) is_superuser: bool,
+    pub(crate) is_superuser: bool,
 }
 
 /// The schema of the trigger's function. PostgreSQL reserves names with `pg_` for its own schemas.
@@ -32,7 +32,7 @@ fn schema_of(name: &str) -> String {
 }
 
 /// Without `CASCADE` on the schema, nothing that another role has put there is dropped.
-pub(in crate::cli::follow) fn drop_trigger_sql(name: &str) -> String {
+pub(crate) fn drop_trigger_sql(name: &str) -> String {
     let schema = schema_of(name);
     format!(
         "DROP EVENT TRIGGER IF EXISTS {name}; DROP FUNCTION IF EXISTS {schema}.withdraw(); DROP SCHEMA IF EXISTS {schema}"
@@ -43,7 +43,7 @@ pub(in crate::cli::follow) fn drop_trigger_sql(name: &str) -> String {
 ///
 /// The function runs for every role's migrations with a superuser's rights. So no error leaves the function, it hardly waits for another
 /// migration's lock on the publication, and `session_replication_role` keeps other event triggers from running with those rights.
-pub(in crate::cli::follow) fn create_trigger_sql(name: &str) -> String {
+pub(crate) fn create_trigger_sql(name: &str) -> String {
     let schema = schema_of(name);
     let harmful = HARMFUL_SQL.replace("$1", &format!("'{{{name}}}'"));
     let sql = format!(
@@ -70,7 +70,7 @@ pub(in crate::cli::follow) fn create_trigger_sql(name: &str) -> String {
 }
 
 impl Lookout<'_> {
-    pub(in crate::cli::follow) async fn trigger_status(&self, name: &str) -> Result<TriggerStatus> {
+    pub(crate) async fn trigger_status(&self, name: &str) -> Result<TriggerStatus> {
         let sql = format!(
             "SELECT json_build_object('exists', EXISTS (SELECT FROM pg_event_trigger WHERE evtname = '{name}'),
                 'has_schema', to_regnamespace('{}') IS NOT NULL, 'is_superuser', current_setting('is_superuser')::bool)",
@@ -79,12 +79,12 @@ impl Lookout<'_> {
         self.ask(&sql).await
     }
 
-    pub(in crate::cli::follow) async fn create_trigger(&self, name: &str) -> Result<()> {
+    pub(crate) async fn create_trigger(&self, name: &str) -> Result<()> {
         self.ask(&publication_change(&create_trigger_sql(name)))
             .await
     }
 
-    pub(in crate::cli::follow) async fn drop_trigger(&self, name: &str) -> Result<()> {
+    pub(crate) async fn drop_trigger(&self, name: &str) -> Result<()> {
         self.ask(&publication_change(&drop_trigger_sql(name))).await
     }
 }
