@@ -72,7 +72,7 @@ const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
     ),
     (
         "clap",
-        &["cli", "evaluator", "exporter", "follower"],
+        &["cli", "evaluator", "exporter", "follower", "importer"],
         "take `Settings` as an argument",
     ),
 ];

@@ -23,6 +23,7 @@ const CRATE_ROOTS: &[&str] = &[
     "src/evaluator/lib.rs",
     "src/exporter/lib.rs",
     "src/follower/lib.rs",
+    "src/importer/lib.rs",
     "src/server/lib.rs",
     "src/server/main.rs",
     "src/python/lib.rs",

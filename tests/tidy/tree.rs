@@ -69,6 +69,7 @@ pub(crate) const APPLICATIONS: &[&str] = &[
     "evaluator",
     "exporter",
     "follower",
+    "importer",
     "qdrant",
 ];
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use clap::Parser;
 use elacsym_client::Client;
+use elacsym_importer::{Event, Import, Observer, Progress, Work};
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, ContentBlock, ListToolsResult, PaginatedRequestParams,
     ServerConfig,
@@ -14,7 +15,7 @@ use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::import::{ImportArgs, follow};
+use super::import::{ImportCommand, Printer, own_process};
 use super::mcp_args::McpArgs;
 use super::target::TargetArgs;
 use crate::config;
@@ -31,12 +32,13 @@ const RETRY_MS: u64 = 10_000;
 #[command(name = "elacsym mcp FOLDER --")]
 struct ImportLine {
     #[command(flatten)]
-    args: ImportArgs,
+    command: ImportCommand,
 }
 
 /// A folder and its namespace.
 pub(super) struct Folder {
-    args: ImportArgs,
+    command: ImportCommand,
+    printer: Printer,
     instructions: String,
     /// The warning that goes with every result.
     warning: Arc<Mutex<Option<String>>>,
@@ -102,10 +104,10 @@ impl Folder {
             .chain(args.import_options.iter().map(String::as_str))
             .map(OsString::from);
         let line = ImportLine::try_parse_from(options.chain([path.clone().into()]));
+        let line = line.map_err(|error| Error::invalid(error.to_string().trim().to_owned()))?;
         Ok(Self {
-            args: line
-                .map_err(|error| Error::invalid(error.to_string().trim().to_owned()))?
-                .args,
+            printer: Printer::new(&line.command),
+            command: line.command,
             instructions: format!(
                 " The namespace `{name}` has the documents of the folder {}, in chunks that name their file and their page or line.",
                 path.display()
@@ -122,26 +124,46 @@ impl Folder {
         }
     }
 
-    /// Keeps the namespace up to date, and never ends. Standard output belongs to the protocol.
+    /// Keeps the namespace up to date, and never ends.
     pub(super) async fn follow(&self, client: &Client) {
-        let report = |outcome: Result<String, &Error>| {
-            eprintln!("elacsym: {}", outcome.clone().unwrap_or_else(Error::chain));
-            let warning = |error: &Error| {
-                format!(
-                    "The import of the folder has failed. Tell the user: {}",
-                    error.chain()
-                )
-            };
-            *self.warning.lock() = outcome.err().map(warning);
+        let process = own_process();
+        let import = async || {
+            Import::new(&self.command.args)?
+                .run(client, &process, self)
+                .await
         };
-        while let Err(error) = follow(client, &self.args, &report).await {
-            report(Err(&error));
+        while let Err(error) = import().await {
+            self.tell(Event::PassFailed(&error));
             if error.kind() == ErrorKind::InvalidRequest {
                 break;
             }
             sleep_ms(RETRY_MS).await;
         }
         std::future::pending().await
+    }
+}
+
+impl Observer for Folder {
+    fn tell(&self, event: Event<'_>) {
+        match event {
+            Event::PassEnded(name, summary) => {
+                // Standard output belongs to the protocol.
+                eprintln!("elacsym: {}", self.printer.summary_line(name, summary));
+                *self.warning.lock() = None;
+            }
+            Event::PassFailed(error) => {
+                self.printer.tell(event);
+                let cause = error.chain();
+                *self.warning.lock() = Some(format!(
+                    "The import of the folder has failed. Tell the user: {cause}"
+                ));
+            }
+            _ => self.printer.tell(event),
+        }
+    }
+
+    fn begin(&self, work: Work<'_>) -> Option<Arc<dyn Progress>> {
+        self.printer.begin(work)
     }
 }
 

@@ -71,7 +71,7 @@ enum Command {
     /// Offer a server, a bucket or a folder of documents to an assistant, by MCP on standard input and output
     Mcp(mcp_args::McpArgs),
     /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs, and documents such as PDF, Word, HTML, Markdown and source code
-    Import(Box<import::ImportArgs>),
+    Import(Box<import::ImportCommand>),
     /// Keep namespaces equal to tables of PostgreSQL: copy them, and then apply each transaction
     #[cfg(feature = "postgres")]
     Follow(Box<follow::FollowCommand>),

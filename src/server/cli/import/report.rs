@@ -1,25 +1,23 @@
-//! Prints the outcome of an import.
+//! Prints the outcome of the load of a file.
 
 use std::io::Write;
 
-use serde_json::Value;
+use elacsym_importer::FileReport;
 
-use super::arguments::ImportArgs;
-use super::flags;
-use crate::types::NamespaceName;
+use super::flag_names;
 
-/// Prints a response. `is_resumed` says whether the file had the key of an earlier run.
-pub(super) fn print(
-    label: &str,
-    name: &NamespaceName,
-    response: &Value,
-    (args, is_resumed): (&ImportArgs, bool),
-) {
+pub(super) fn print(file: &FileReport<'_>, prints_json: bool, is_dry_run: bool) {
+    let FileReport {
+        label,
+        name,
+        reply: response,
+        is_resumed,
+    } = *file;
     let mut stdout = std::io::stdout().lock();
     // A closed pipe must not fail a completed import.
-    let _ = if args.json {
+    let _ = if prints_json {
         writeln!(stdout, "{response}")
-    } else if args.dry_run {
+    } else if is_dry_run {
         writeln!(stdout, "{response:#}")
     } else {
         let read_count = |field: &str| response[field].as_u64().unwrap_or_default();
@@ -31,7 +29,7 @@ pub(super) fn print(
             rows as f64 / seconds.max(0.001)
         )
     };
-    if args.json {
+    if prints_json {
         return;
     }
     let items = |field: &str| response[field].as_array().cloned().unwrap_or_default();
@@ -39,7 +37,10 @@ pub(super) fn print(
         eprintln!("  the file is empty");
     }
     for note in items("notes") {
-        eprintln!("  {}", flags::in_message(note.as_str().unwrap_or_default()));
+        eprintln!(
+            "  {}",
+            flag_names::in_message(note.as_str().unwrap_or_default())
+        );
     }
     let n_replaced = response["rows_replaced"].as_u64().unwrap_or_default();
     if n_replaced > 0 {
@@ -59,19 +60,7 @@ pub(super) fn print(
         eprintln!(
             "  line {}: {}",
             error["line"],
-            flags::in_message(error["error"].as_str().unwrap_or_default())
-        );
-    }
-}
-
-/// Tells if a new namespace has fewer documents than the rows that were written to it.
-pub(super) fn print_replaced(name: &NamespaceName, n_written: u64, stats: &Value) {
-    let counts = ["rows", "expired_rows", "soft_deleted_rows"].map(|count| stats[count].as_u64());
-    let n_documents: u64 = counts.into_iter().flatten().sum();
-    if n_written > n_documents {
-        eprintln!(
-            "`{name}` has {n_documents} documents: {} of the rows were replaced by later ones with the same id",
-            n_written - n_documents
+            flag_names::in_message(error["error"].as_str().unwrap_or_default())
         );
     }
 }

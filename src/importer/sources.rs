@@ -100,8 +100,8 @@ impl<'a> Matcher<'a> {
         Ok(Self {
             files,
             current_folder,
-            is_moved: args.moved,
-            covers_all: args.git,
+            is_moved: args.documents.moved,
+            covers_all: args.documents.git,
             is_unchanged,
             typed_paths,
         })

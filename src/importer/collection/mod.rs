@@ -6,15 +6,17 @@ mod source;
 
 use std::collections::BTreeMap;
 
-use elacsym_client::{Client, Collection};
-use indicatif::{ProgressBar, ProgressStyle};
+use elacsym_client::Collection;
 use serde_json::{Value, json};
 
 pub(super) use self::source::Source;
 use super::arguments::ImportArgs;
+use super::context::Context;
+use super::events::{CopyReport, Event, RunningWork, Work};
 use super::flags;
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::types::NamespaceName;
+use crate::runtime::SystemClock;
+use crate::types::{Clock, NamespaceName};
 
 /// The key of the metadata with the source and the next id.
 const POSITION_KEY: &str = "elacsym.import";
@@ -45,7 +47,7 @@ impl Target {
     }
 
     /// Creates the payload indexes. Errors: `InvalidRequest` for one that would match other words, unless it may be left out.
-    async fn create_indexes(&self, description: &Value, args: &ImportArgs) -> Result<()> {
+    async fn create_indexes(&self, description: &Value, context: Context<'_>) -> Result<()> {
         for (path, index) in description["payload_schema"]
             .as_object()
             .into_iter()
@@ -60,12 +62,12 @@ impl Target {
             match self.0.create_index(&request).await {
                 Err(error) if error.kind() == ErrorKind::InvalidRequest => {
                     let problem = format!("the index of {path:?}: {}", error.message());
-                    if args.on_error != "skip" {
+                    if context.args.on_error != "skip" {
                         return Err(Error::invalid(format!(
                             "{problem}; --on-error skip copies without this index"
                         )));
                     }
-                    eprintln!("elacsym: left out {problem}");
+                    context.note(&format!("left out {problem}"));
                 }
                 outcome => outcome?,
             }
@@ -120,8 +122,8 @@ fn spaces(description: &Value) -> BTreeMap<&str, String> {
 fn check_flags(args: &ImportArgs) -> Result<()> {
     flags::check_effects(args, &[], false)?;
     let flags = [
-        ("--watch", args.watch),
-        ("--git", args.git),
+        ("--watch", args.documents.watch),
+        ("--git", args.documents.git),
         ("--schema", args.schema.is_some()),
         ("--distance-metric", args.distance_metric.is_some()),
         ("--ttl-seconds", args.ttl_seconds.is_some()),
@@ -140,11 +142,16 @@ fn check_flags(args: &ImportArgs) -> Result<()> {
 
 /// Copies or resumes. Errors: those of either server; `InvalidRequest` if the target has other vectors.
 pub(super) async fn copy(
+    context: Context<'_>,
     source: &Source,
-    client: &Client,
     name: &NamespaceName,
-    args: &ImportArgs,
 ) -> Result<()> {
+    let Context {
+        args,
+        client,
+        observer,
+        ..
+    } = context;
     check_flags(args)?;
     let label = &source.label;
     let target = Target(client.with_retries().collection(name));
@@ -167,10 +174,8 @@ pub(super) async fn copy(
         )));
     }
     if args.dry_run {
-        println!(
-            "{}",
-            json!({"points": description["points_count"], "vectors": spaces(&description), "payload_schema": description["payload_schema"]})
-        );
+        let preview = json!({"points": description["points_count"], "vectors": spaces(&description), "payload_schema": description["payload_schema"]});
+        observer.tell(Event::CollectionPreviewed(&preview));
         return Ok(());
     }
     if stored.is_none() {
@@ -181,66 +186,54 @@ pub(super) async fn copy(
         let settings = json!({"vectors": config["params"]["vectors"], "sparse_vectors": config["params"]["sparse_vectors"], "metadata": metadata});
         target.0.create(&settings).await?;
     }
-    target.create_indexes(&description, args).await?;
+    target.create_indexes(&description, context).await?;
     let position = stored
         .as_ref()
         .map(|stored| &stored["config"]["metadata"][POSITION_KEY])
         .filter(|position| position["source"] == **label);
-    let bar = ProgressBar::new(description["points_count"].as_u64().unwrap_or_default());
-    if let Ok(style) = ProgressStyle::with_template("{bar:30} {pos}/{len} points, {eta} left") {
-        bar.set_style(style);
-    }
     let n_earlier = position
         .and_then(|position| position["points"].as_u64())
         .unwrap_or_default();
     if n_earlier > 0 {
-        eprintln!("elacsym: resuming after {n_earlier} points");
+        context.note(&format!("resuming after {n_earlier} points"));
     }
-    bar.set_position(n_earlier);
-    let outcome = copy_points(
-        source,
-        &target,
-        position.map_or(Value::Null, |position| position["next"].clone()),
-        &bar,
-    )
-    .await;
-    let n_copied = bar.position();
-    bar.finish_and_clear();
-    outcome?;
+    let clock = SystemClock::new();
+    let began_us = clock.monotonic_us();
+    let work = Work::Points(description["points_count"].as_u64().unwrap_or_default());
+    let work = RunningWork::begin(observer, work);
+    work.update(n_earlier, 0);
+    let next = position.map_or(Value::Null, |position| position["next"].clone());
+    let n_points = copy_points(source, &target, next, n_earlier, work).await?;
     target.save(Value::Null).await?;
-    if args.json {
-        println!(
-            "{}",
-            json!({"rows_upserted": n_copied - n_earlier, "rows_repeated": n_earlier})
-        );
-    } else {
-        println!(
-            "{label}: {n_copied} points in `{name}`, {:.1} s",
-            bar.elapsed().as_secs_f64()
-        );
-    }
+    observer.tell(Event::CollectionCopied(&CopyReport {
+        label,
+        name,
+        n_points,
+        n_earlier,
+        seconds: clock.seconds_since(began_us),
+    }));
     let (count, _) = source
         .call("/points/count", Some(&json!({"exact": true})))
         .await?;
     let own_count = target.0.describe().await?["points_count"].take();
     if count["count"] != own_count {
-        eprintln!(
-            "elacsym: `{name}` has {own_count} points, and the source now has {}: stop its writers, and copy it to a new name",
+        context.note(&format!(
+            "`{name}` has {own_count} points, and the source now has {}: stop its writers, and copy it to a new name",
             count["count"]
-        );
+        ));
     }
     Ok(())
 }
 
-/// Copies the points from the id `next` on, and counts them on the bar.
+/// Copies the points from the id `next` on, after `n_copied` earlier ones. Returns the number of all.
 async fn copy_points(
     source: &Source,
     target: &Target,
     mut next: Value,
-    bar: &ProgressBar,
-) -> Result<()> {
+    mut n_copied: u64,
+    work: RunningWork,
+) -> Result<u64> {
     let (mut limit, mut limit_max, mut n_pages) = (FIRST_PAGE_POINTS, PAGE_POINTS_MAX, 0);
-    let mut n_copied = bar.position();
     loop {
         let request =
             json!({"offset": next, "limit": limit, "with_payload": true, "with_vector": true});
@@ -294,10 +287,10 @@ async fn copy_points(
                 Ok(()) => n_copied += n_points as u64,
             }
         }
-        bar.set_position(n_copied);
+        work.update(n_copied, 0);
         let start = std::mem::replace(&mut next, page["next_page_offset"].take());
         if next.is_null() {
-            return Ok(());
+            return Ok(n_copied);
         }
         if next == start {
             return Err(Error::invalid(format!(

@@ -3,6 +3,8 @@
 use elacsym_client::{Client, if_found};
 use serde_json::Value;
 
+use super::arguments::ImportArgs;
+use super::load_options::LoadOptions;
 use crate::error::{ErrorKind, Result};
 use crate::types::NamespaceName;
 
@@ -12,6 +14,15 @@ pub(super) struct Destination<'a> {
     pub(super) stored_schema: &'a Value,
     /// Further namespaces that may have the vectors of its texts.
     pub(super) relatives: &'a [NamespaceName],
+}
+
+impl<'a> Destination<'a> {
+    pub(super) fn load_options(&self, args: &'a ImportArgs) -> LoadOptions<'a> {
+        LoadOptions {
+            args,
+            stored_schema: self.stored_schema,
+        }
+    }
 }
 
 /// The answer to a read; `None` without the namespace, and an empty answer if the key may only write.

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use elacsym_api::wire::parameters::Parameters;
-use elacsym_client::{Client, Load, Namespace, allowed_rows};
+use elacsym_client::{Load, Namespace, allowed_rows};
 use elacsym_documents::chunks::row::{CHUNK_COUNT, ROOT};
 use futures::StreamExt;
 use serde_json::{Map, Value, json};
 
-use super::arguments::ImportArgs;
 use super::attributes::{GIT_MARK, text_attribute};
+use super::context::Context;
 use super::destination::Destination;
 use super::sources::{Sources, StoredFile, StoredFiles};
 use super::vectors::StoredVectors;
@@ -34,7 +34,7 @@ pub(super) struct Writer<'a> {
     text_attribute: &'a str,
     schema: Map<String, Value>,
     stored_schema: &'a Value,
-    args: &'a ImportArgs,
+    context: Context<'a>,
     vectors: Option<StoredVectors<'a>>,
     rows: Vec<Map<String, Value>>,
     /// The rows of one write, as far as a quota has shown.
@@ -46,12 +46,8 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn new(
-        client: &Client,
-        destination: &Destination<'a>,
-        args: &'a ImportArgs,
-    ) -> Self {
-        let client = client.with_retries();
+    pub(super) fn new(context: Context<'a>, destination: &Destination<'a>) -> Self {
+        let client = context.client.with_retries();
         Self {
             namespace: client.namespace(destination.name),
             relatives: destination
@@ -59,10 +55,10 @@ impl<'a> Writer<'a> {
                 .iter()
                 .map(|name| client.namespace(name))
                 .collect(),
-            text_attribute: text_attribute(args),
+            text_attribute: text_attribute(context.args),
             schema: Map::new(),
             stored_schema: destination.stored_schema,
-            args,
+            context,
             vectors: None,
             rows: Vec::new(),
             rows_allowed: usize::MAX,
@@ -89,7 +85,7 @@ impl<'a> Writer<'a> {
     /// The fields that every write has.
     fn declarations(&self) -> Value {
         let mut body = json!({"schema": self.schema});
-        if let Some(metric) = &self.args.distance_metric {
+        if let Some(metric) = &self.context.args.distance_metric {
             body["distance_metric"] = metric.as_str().into();
         }
         body
@@ -165,7 +161,7 @@ impl<'a> Writer<'a> {
         stored_files: &StoredFiles,
     ) -> Result<()> {
         let mut by_root: BTreeMap<&String, Vec<&String>> = BTreeMap::new();
-        for (source, root) in sources.roots.iter().filter(|_| !self.args.dry_run) {
+        for (source, root) in sources.roots.iter().filter(|_| !self.context.args.dry_run) {
             if stored_files
                 .get(source)
                 .is_some_and(|file| file.root.as_ref() != Some(root))
@@ -241,7 +237,7 @@ impl<'a> Writer<'a> {
     /// Sends the collected rows. A write deletes before it upserts, so a chunk that stays is written again.
     async fn send(&mut self, outdated: &[Value]) -> Result<()> {
         let mut rows = std::mem::take(&mut self.rows);
-        if self.args.dry_run || (rows.is_empty() && outdated.is_empty()) {
+        if self.context.args.dry_run || (rows.is_empty() && outdated.is_empty()) {
             return Ok(());
         }
         if self.vectors.is_none() && self.is_embedded() && !rows.is_empty() {
@@ -281,7 +277,7 @@ impl<'a> Writer<'a> {
     async fn write(&self, rows: &[Map<String, Value>], outdated: &[Value]) -> Result<()> {
         let mut body = self.declarations();
         if !rows.is_empty() {
-            if let Some(seconds) = self.args.ttl_seconds {
+            if let Some(seconds) = self.context.args.ttl_seconds {
                 body["ttl_seconds"] = seconds.into();
             }
             body["upsert_rows"] = json!(rows);
@@ -297,14 +293,14 @@ impl<'a> Writer<'a> {
     /// Sets the schema of all writes, and applies the options that concern the whole namespace, even if no file has changed. A dry run only checks them.
     pub(super) async fn declare(&mut self, schema: Map<String, Value>) -> Result<()> {
         self.schema = schema;
-        let (args, stored_text) = (self.args, &self.stored_schema[self.text_attribute]);
+        let (args, stored_text) = (self.context.args, &self.stored_schema[self.text_attribute]);
         let starts_embedding =
             args.embed.is_some() && !stored_text.is_null() && stored_text["embed"].is_null();
         let has_other_model =
             (args.model.as_deref()).is_some_and(|model| stored_text["embed"]["model"] != model);
         if !(starts_embedding
             || has_other_model
-            || (args.git && self.stored_schema.get(GIT_MARK).is_none())
+            || (args.documents.git && self.stored_schema.get(GIT_MARK).is_none())
             || args.schema.is_some()
             || args.distance_metric.is_some())
         {
@@ -318,7 +314,8 @@ impl<'a> Writer<'a> {
             self.namespace.write(&self.declarations()).await?;
         }
         if starts_embedding {
-            eprintln!("elacsym: a server embeds the stored chunks in the background");
+            self.context
+                .note("a server embeds the stored chunks in the background");
         }
         Ok(())
     }
@@ -332,6 +329,7 @@ impl<'a> Writer<'a> {
             ("schema", &schema),
         ];
         let metric = self
+            .context
             .args
             .distance_metric
             .as_deref()

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use elacsym_api::import::format_of_path;
 
+use super::context::Context;
 use super::listing::{Selection, is_description, natural_key, select};
 use super::location::{Location, STDIN, public_address};
 use super::path_text::{from_text, to_text};
 use super::walk::{OutwardLinks, Scope, enumerate};
-use crate::config::load::environment;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::store::open::{StoreOptions, open};
 use crate::store::{Provider, cloud};
@@ -28,16 +28,12 @@ pub(super) struct Input {
 /// A file that an argument names: its location, its label, and its found path.
 type Match = (Location, String, String);
 
-/// Finds the files of an argument. `format` overrides their names.
+/// Finds the files of an argument. `--format` overrides their names.
 ///
 /// Errors: `NotFound`; `InvalidRequest` if a format is unknown; `Unavailable` if a folder cannot be listed.
-pub(super) async fn find(
-    path: &Path,
-    format: Option<&str>,
-    follows_links: bool,
-) -> Result<Vec<Input>> {
+pub(super) async fn find(context: Context<'_>, path: &Path) -> Result<Vec<Input>> {
     // The files of a data set are often links into a cache.
-    let links = if follows_links {
+    let links = if context.args.follow_links {
         OutwardLinks::Follow
     } else {
         OutwardLinks::FollowAndTell
@@ -45,8 +41,8 @@ pub(super) async fn find(
     let argument = &*path.to_string_lossy();
     let files = match url::Url::parse(argument) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => vec![web_file(url)?],
-        Ok(_) if Provider::from_url(argument).is_some() => objects(argument).await?,
-        _ => local_files(path, links)?,
+        Ok(_) if Provider::from_url(argument).is_some() => objects(context, argument).await?,
+        _ => local_files(context, path, links)?,
     };
     if files.is_empty() {
         return Err(Error::new(
@@ -59,7 +55,7 @@ pub(super) async fn find(
     }
     files
         .into_iter()
-        .map(|file| with_format(file, format))
+        .map(|file| with_format(file, context.args.format.as_deref()))
         .collect()
 }
 
@@ -79,7 +75,7 @@ fn with_format((location, label, found_path): Match, format: Option<&str>) -> Re
     })
 }
 
-fn local_files(argument: &Path, links: OutwardLinks) -> Result<Vec<Match>> {
+fn local_files(context: Context<'_>, argument: &Path, links: OutwardLinks) -> Result<Vec<Match>> {
     let local_file = |path: PathBuf, found_path: String| {
         let label = path.display().to_string();
         (Location::File(path), label, found_path)
@@ -99,10 +95,10 @@ fn local_files(argument: &Path, links: OutwardLinks) -> Result<Vec<Match>> {
         return Ok(Vec::from_iter(file));
     };
     let walk = scope.walk(links, None)?;
-    walk.notes().for_each(|note| eprintln!("elacsym: {note}"));
+    walk.notes().for_each(|note| context.note(&note));
     if !scope.is_pattern {
         let names = walk.files.iter().map(|path| to_text(path)).collect();
-        let data = data_of(&argument.to_string_lossy(), names)?.into_iter();
+        let data = data_of(context, &argument.to_string_lossy(), names)?.into_iter();
         return Ok(data
             .map(|name| local_file(argument.join(from_text(&name)), name))
             .collect());
@@ -117,7 +113,7 @@ fn local_files(argument: &Path, links: OutwardLinks) -> Result<Vec<Match>> {
 }
 
 /// Selects the data of a folder, and tells what it leaves out. Errors: `InvalidRequest` for a table with a log of its own.
-fn data_of(folder: &str, paths: Vec<String>) -> Result<Vec<String>> {
+fn data_of(context: Context<'_>, folder: &str, paths: Vec<String>) -> Result<Vec<String>> {
     let is_log = |path: &String| path.starts_with("_delta_log") || path.ends_with(".metadata.json");
     if paths.iter().any(is_log) {
         return Err(Error::invalid(format!(
@@ -127,10 +123,10 @@ fn data_of(folder: &str, paths: Vec<String>) -> Result<Vec<String>> {
     let Selection { data, skipped } = select(paths);
     if !skipped.is_empty() {
         let names = enumerate(skipped.iter());
-        eprintln!(
-            "elacsym: left out {} files of {folder}, which can be imported by name: {names}",
+        context.note(&format!(
+            "left out {} files of {folder}, which can be imported by name: {names}",
             skipped.len()
-        );
+        ));
     }
     Ok(data)
 }
@@ -145,14 +141,15 @@ fn web_file(url: url::Url) -> Result<Match> {
 }
 
 /// The object at an address such as `s3://bucket/books.csv`, or the data below it. Credentials come from the environment.
-async fn objects(address: &str) -> Result<Vec<Match>> {
+async fn objects(context: Context<'_>, address: &str) -> Result<Vec<Match>> {
     let address = address.trim_end_matches('/');
     let (parent, name) = match address.rsplit_once('/') {
         Some((parent, name)) if !parent.ends_with('/') => (parent, name),
         _ => (address, ""),
     };
-    let variables: Vec<_> = environment().collect();
-    let variables = variables
+    let variables = context
+        .process
+        .environment
         .iter()
         .filter_map(|(name, value)| name.to_str().zip(value.to_str()));
     let allows_http = |(name, value): (&str, &str)| {
@@ -191,7 +188,7 @@ async fn objects(address: &str) -> Result<Vec<Match>> {
     let paths = entries
         .iter()
         .filter_map(|entry| entry.key.strip_prefix(&folder));
-    let data = data_of(address, paths.map(str::to_owned).collect())?.into_iter();
+    let data = data_of(context, address, paths.map(str::to_owned).collect())?.into_iter();
     Ok(data
         .filter_map(|path| object(format!("{folder}{path}"), format!("{address}/{path}"), path))
         .collect())

@@ -136,6 +136,7 @@ impl Finder<'_> {
         DocumentKind::of(path).is_some()
             || self
                 .args
+                .documents
                 .convert
                 .iter()
                 .any(|converter| converter.reads(path))

@@ -12,9 +12,9 @@ use serde_json::{Map, Value, json};
 use super::arguments::ImportArgs;
 use super::destination::Destination;
 use crate::error::{Error, Result};
-use crate::files::language::TextSample;
 use crate::types::Language;
 use crate::types::limits::ATTRIBUTE_NAME_BYTES_MAX;
+use elacsym_api::files::language::TextSample;
 
 /// The attributes of a chunk that are only filtered by.
 const PLAIN_ATTRIBUTES: [(&str, &str); 8] = [
@@ -68,7 +68,10 @@ impl<'a> Attributes<'a> {
                 destination.name
             )));
         }
-        let mut declared = args.declarations(None)?.unwrap_or_default();
+        let mut declared = destination
+            .load_options(args)
+            .declarations(None)?
+            .unwrap_or_default();
         let declaration = declared.get(text_attribute);
         let is_text_declared = declaration.is_some_and(|declaration| {
             args.embed.is_none() || declaration.get("full_text_search").is_some()
@@ -80,7 +83,7 @@ impl<'a> Attributes<'a> {
         for (name, declaration) in defaults.filter(|(name, _)| stored[name].is_null()) {
             declared.entry(name).or_insert(declaration);
         }
-        if args.git {
+        if args.documents.git {
             declared.insert(GIT_MARK.to_owned(), "bool".into());
         }
         Ok(Self {

@@ -7,37 +7,36 @@ use std::path::{Path, PathBuf};
 
 use elacsym_api::import::ImportOptions;
 use elacsym_api::wire::namespace::embeddings::ModelInput;
-use elacsym_client::Client;
 use elacsym_documents::chunks::{ChunkSizes, Chunker, Document, row};
 use elacsym_documents::{DocumentKind, DocumentReader};
 use tokio::task::block_in_place;
 
-use super::arguments::ImportArgs;
 use super::attributes::Attributes;
+use super::context::Context;
 use super::destination::Destination;
+use super::events::{RunningWork, Work};
 use super::sources::{Matcher, Sources, StoredFile, StoredFiles};
 use super::summary::{Notes, Summary};
 use super::text_files::TextFiles;
 use super::versions::{Stamp, Versions};
 use super::writer::Writer;
 use crate::error::{Error, ErrorKind, Result};
-use crate::files::language::TextSample;
-use crate::files::text::Text;
 use crate::models::{InputGauge, UnreadTexts};
 use crate::types::NamespaceName;
+use elacsym_api::files::language::TextSample;
+use elacsym_api::files::text::Text;
 
 /// Files whose chunks show the language. Fewer files give more chunks each.
 const SAMPLED_FILES: usize = 32;
 
 /// An import, with what it keeps from one pass to the next.
 pub(super) struct Importer<'a> {
-    client: &'a Client,
-    args: &'a ImportArgs,
+    context: Context<'a>,
     sizes: ChunkSizes,
     /// With the name of its model.
     chunker: Option<(Option<String>, Chunker)>,
     versions: Versions,
-    pub(super) notes: Notes,
+    pub(super) notes: Notes<'a>,
 }
 
 /// The state of one pass.
@@ -54,19 +53,19 @@ struct Pass<'a> {
 
 impl<'a> Importer<'a> {
     /// Errors: `InvalidRequest` for the arguments.
-    pub(super) fn new(client: &'a Client, args: &'a ImportArgs) -> Result<Self> {
+    pub(super) fn new(context: Context<'a>) -> Result<Self> {
+        let args = context.args;
         args.encoding
             .as_deref()
             .map(Text::in_encoding)
             .transpose()?;
-        let sizes = ChunkSizes::new(args.chunk_size, args.chunk_overlap);
+        let sizes = ChunkSizes::new(args.documents.chunk_size, args.documents.chunk_overlap);
         Ok(Self {
-            client,
-            args,
+            context,
             sizes: sizes.map_err(|error| error.within("--chunk-overlap"))?,
             chunker: None,
             versions: Versions::default(),
-            notes: Notes::new(),
+            notes: Notes::new(context.observer),
         })
     }
 
@@ -80,17 +79,20 @@ impl<'a> Importer<'a> {
         destination: &Destination<'_>,
         may_delete: &(dyn Fn() -> bool + Sync),
     ) -> Result<Summary> {
-        let mut args = self.args.clone();
-        args.declare_embedding(destination.stored_schema);
+        let args = self.context.args;
         // No write may come that would refuse an invalid value.
         drop(ImportOptions::parse(
-            &args.parameters(None)?.into_iter().collect(),
+            &destination
+                .load_options(args)
+                .parameters(None)?
+                .into_iter()
+                .collect(),
         )?);
-        let mut attributes = Attributes::new(destination, &args)?;
-        let mut writer = Writer::new(self.client, destination, &args);
+        let mut attributes = Attributes::new(destination, args)?;
+        let mut writer = Writer::new(self.context, destination);
         let mut pass = Pass {
             files,
-            reader: args.reader(files.is_single()),
+            reader: args.reader(&self.context.process.reader_command, files.is_single()),
             model: attributes.model(),
             stored_files: writer.stored_files().await?,
             read_ahead: BTreeMap::new(),
@@ -112,17 +114,18 @@ impl<'a> Importer<'a> {
         if attributes.needs_analysis() {
             let note =
                 attributes.choose_analysis(&block_in_place(|| self.sample(&mut pass, &due_files)));
-            if !args.json && !due_files.is_empty() {
-                self.notes.tell(&note);
+            if !due_files.is_empty() {
+                self.notes.tell_language(&note);
             }
         }
         writer.declare(attributes.declarations()).await?;
         writer.update_roots(&sources, &pass.stored_files).await?;
-        self.notes.show_progress(due_files.len());
-        for (source, path) in due_files {
-            self.notes
-                .bar
-                .set_message(format!("{} chunks", pass.summary.chunks_written));
+        let work = RunningWork::begin(
+            self.context.observer,
+            Work::Documents(due_files.len() as u64),
+        );
+        for (n_done, (source, path)) in (0..).zip(due_files) {
+            work.update(n_done, pass.summary.chunks_written);
             self.import_file(
                 &mut pass,
                 (source, path),
@@ -131,9 +134,8 @@ impl<'a> Importer<'a> {
                 &mut writer,
             )
             .await?;
-            self.notes.bar.inc(1);
         }
-        self.notes.bar.finish_and_clear();
+        drop(work);
         let pruned_sources = sources.missing.iter().filter(|_| args.prunes());
         let excluded_sources = sources.excluded.iter().filter(|_| args.prunes_excluded());
         for source in pruned_sources
@@ -152,7 +154,7 @@ impl<'a> Importer<'a> {
             .notes()
             .iter()
             .for_each(|note| self.notes.tell(note));
-        self.notes.tell_kept_files(&sources, files, &args);
+        self.notes.tell_kept_files(&sources, files, args);
         let mut summary = pass.summary;
         let n_read = summary.files_added
             + summary.files_changed
@@ -179,7 +181,7 @@ impl<'a> Importer<'a> {
             stored_file
                 .is_some_and(|(stored, content)| stored.is_current(&self.versions.digest(&content)))
         };
-        Matcher::new(pass.files, self.args, &is_unchanged)?.pair(&pass.stored_files)
+        Matcher::new(pass.files, self.context.args, &is_unchanged)?.pair(&pass.stored_files)
     }
 
     /// Counts the files that need no work, and returns the others, whose front matter it adds to the attributes.
@@ -194,7 +196,7 @@ impl<'a> Importer<'a> {
             let stored_file = pass.stored_files.get(source);
             // An expiry counts from the last import, so the chunks are written again. They keep their vectors.
             let is_current = |digest: &str| {
-                self.args.ttl_seconds.is_none()
+                self.context.args.ttl_seconds.is_none()
                     && stored_file.is_some_and(|file| file.is_current(digest))
             };
             let is_done = |versions: &Versions, digest: &str| {
@@ -324,8 +326,9 @@ impl<'a> Importer<'a> {
         // A reader that ran out of time would do so in every pass.
         self.versions.set_without_chunks(path, true);
         let is_text = DocumentKind::of(path).is_some_and(DocumentKind::is_prose);
-        let is_fatal =
-            (is_text || pass.files.is_single()) && self.args.on_error != "skip" && !self.args.watch;
+        let is_fatal = (is_text || pass.files.is_single())
+            && self.context.args.on_error != "skip"
+            && !self.context.args.documents.watch;
         if is_fatal && pass.summary.failure.is_none() {
             pass.summary.failure = Some(error);
         } else {
@@ -354,10 +357,10 @@ impl<'a> Importer<'a> {
         let Some(model) = model else {
             return Ok(None);
         };
-        let namespace = self.client.with_retries().namespace(name);
+        let namespace = self.context.client.with_retries().namespace(name);
         match namespace.model_input::<ModelInput>(model).await {
             Ok(input) => block_in_place(|| InputGauge::new(input.into())).map(Some),
-            Err(error) if error.kind() == ErrorKind::NotFound || self.args.dry_run => {
+            Err(error) if error.kind() == ErrorKind::NotFound || self.context.args.dry_run => {
                 self.notes.tell(&format!(
                     "chunks may be too long for `{model}`, whose limits are unknown: {}",
                     error.message()

@@ -1,27 +1,29 @@
-//! The lines that an import of documents prints.
+//! The counts and the notes of an import of documents.
 
 use std::collections::BTreeSet;
 
-use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::json;
-
 use super::arguments::ImportArgs;
-use super::flags;
+use super::events::{Event, Observer};
 use super::sources::Sources;
 use super::text_files::TextFiles;
 use super::walk::enumerate;
 use crate::error::Error;
-use crate::types::NamespaceName;
 
 /// The counts of files, and of the chunks that were written.
 #[derive(Debug, Default, serde::Serialize)]
-pub(super) struct Summary {
-    pub(super) files_added: u64,
-    pub(super) files_changed: u64,
-    pub(super) files_unchanged: u64,
-    pub(super) files_removed: u64,
-    pub(super) files_failed: u64,
-    pub(super) chunks_written: u64,
+pub struct Summary {
+    /// The files that the namespace lacked.
+    pub files_added: u64,
+    /// The files whose chunks were replaced.
+    pub files_changed: u64,
+    /// The files that needed no work.
+    pub files_unchanged: u64,
+    /// The files whose chunks were deleted.
+    pub files_removed: u64,
+    /// The files that could not be read.
+    pub files_failed: u64,
+    /// The chunks that were written, or would be in a dry run.
+    pub chunks_written: u64,
     /// Whether outdated chunks are left for the next pass.
     #[serde(skip)]
     pub(super) has_put_off_deletes: bool,
@@ -34,43 +36,19 @@ impl Summary {
     pub(super) fn has_changes(&self) -> bool {
         self.files_added + self.files_changed + self.files_removed > 0
     }
-
-    pub(super) fn line(&self, name: &NamespaceName, args: &ImportArgs) -> String {
-        if args.json {
-            return json!(self).to_string();
-        }
-        let verb = if args.dry_run {
-            "would be written"
-        } else {
-            "written"
-        };
-        let failures = match self.files_failed {
-            0 => String::new(),
-            n_failed => format!(", {n_failed} not read"),
-        };
-        format!(
-            "files: {} new, {} changed, {} unchanged, {} removed{failures}; chunks {verb} to `{name}`: {}",
-            self.files_added,
-            self.files_changed,
-            self.files_unchanged,
-            self.files_removed,
-            self.chunks_written
-        )
-    }
 }
 
-/// Standard error, on which no note is repeated from one pass to the next.
-#[derive(Debug)]
-pub(super) struct Notes {
-    pub(super) bar: ProgressBar,
+/// The notes of an import, none of which is repeated from one pass to the next.
+pub(super) struct Notes<'a> {
+    observer: &'a dyn Observer,
     earlier: BTreeSet<String>,
     current: BTreeSet<String>,
 }
 
-impl Notes {
-    pub(super) fn new() -> Self {
+impl<'a> Notes<'a> {
+    pub(super) fn new(observer: &'a dyn Observer) -> Self {
         Self {
-            bar: ProgressBar::hidden(),
+            observer,
             earlier: BTreeSet::new(),
             current: BTreeSet::new(),
         }
@@ -80,21 +58,20 @@ impl Notes {
         self.earlier = std::mem::take(&mut self.current);
     }
 
-    pub(super) fn show_progress(&mut self, n_files: usize) {
-        self.bar = ProgressBar::new(n_files as u64);
-        if let Ok(style) =
-            ProgressStyle::with_template("{bar:30} {pos}/{len} files, {msg}, {eta} left")
-        {
-            self.bar.set_style(style);
+    pub(super) fn tell(&mut self, note: &str) {
+        if self.is_new(note) {
+            self.observer.tell(Event::Note(note));
         }
     }
 
-    /// Names of files may hold the control characters of a terminal.
-    pub(super) fn tell(&mut self, note: &str) {
-        if self.current.insert(note.to_owned()) && !self.earlier.contains(note) {
-            let line = flags::in_message(note).replace(char::is_control, "\u{fffd}");
-            self.bar.suspend(|| eprintln!("elacsym: {line}"));
+    pub(super) fn tell_language(&mut self, note: &str) {
+        if self.is_new(note) {
+            self.observer.tell(Event::LanguageChosen(note));
         }
+    }
+
+    fn is_new(&mut self, note: &str) -> bool {
+        self.current.insert(note.to_owned()) && !self.earlier.contains(note)
     }
 
     /// Tells of the chunks that stay though their files may be gone.
@@ -119,7 +96,7 @@ impl Notes {
             }
             return;
         }
-        if args.prune && files.scopes.is_empty() {
+        if args.documents.prune && files.scopes.is_empty() {
             self.tell("--prune found nothing to look through: name a folder, or put the pattern in quotes");
         }
         if !sources.elsewhere.is_empty() {

@@ -4,12 +4,13 @@
 
 use std::path::PathBuf;
 
-use elacsym_client::Client;
 use serde_json::Value;
 use tokio::task::block_in_place;
 
 use super::arguments::ImportArgs;
+use super::context::Context;
 use super::destination::{Destination, stored_schema};
+use super::events::Event;
 use super::flags;
 use super::git::{self, Checkout};
 use super::summary::Summary;
@@ -31,9 +32,6 @@ const RETRY_MS: u64 = 5_000;
 /// The times in a row that a pass, or its deletes, wait for files that keep changing.
 const DEFERRALS_MAX: u32 = 8;
 
-/// The receiver of the outcome of each pass that has changed something or failed, and of the first.
-pub(in crate::cli) type Report<'a> = &'a (dyn Fn(Result<String, &Error>) + Sync);
-
 /// The files and the branch at one moment.
 #[derive(Debug, PartialEq, Eq)]
 struct Snapshot {
@@ -42,8 +40,7 @@ struct Snapshot {
 }
 
 struct Follower<'a> {
-    client: &'a Client,
-    args: &'a ImportArgs,
+    context: Context<'a>,
     name: &'a NamespaceName,
     importer: Importer<'a>,
     /// The passes in a row that have left their deletes to the next.
@@ -89,23 +86,22 @@ fn look(places: &Places<'_>, is_first: bool) -> Result<(TextFiles, Snapshot)> {
 }
 
 /// Imports the documents, and with `--watch` goes on for ever. Errors: those of the first pass.
-pub(in crate::cli) async fn follow(
-    client: &Client,
-    args: &ImportArgs,
-    report: Report<'_>,
+pub(super) async fn follow(
+    context: Context<'_>,
+    name: &NamespaceName,
+    arguments: &[PathBuf],
 ) -> Result<()> {
-    let (name, arguments) = args.namespace_and_files()?;
+    let Context { args, observer, .. } = context;
     flags::check_effects(args, &[], true)?;
     let mut follower = Follower {
-        client,
-        args,
-        name: &name,
-        importer: Importer::new(client, args)?,
+        context,
+        name,
+        importer: Importer::new(context)?,
         n_deferrals: 0,
     };
     let repository = arguments
         .first()
-        .filter(|_| args.git)
+        .filter(|_| args.documents.git)
         .map(|argument| git::repository_of(argument));
     let places = &Places {
         args,
@@ -114,15 +110,15 @@ pub(in crate::cli) async fn follow(
     };
     let (files, mut seen) = block_in_place(|| look(places, true))?;
     let mut is_due = seen.has_recent_files();
-    let (summary, line, _) = follower.pass(&files, &seen, places).await?;
-    report(Ok(line));
-    if !args.watch {
+    let (summary, namespace, _) = follower.pass(&files, &seen, places).await?;
+    observer.tell(Event::PassEnded(&namespace, &summary));
+    if !args.documents.watch {
         return summary.failure.map_or(Ok(()), Err);
     }
     summary
         .failure
         .iter()
-        .for_each(|failure| report(Err(failure)));
+        .for_each(|failure| observer.tell(Event::PassFailed(failure)));
     is_due |= summary.has_put_off_deletes;
     let (clock, mut pause_ms, mut n_changes, mut last_error) =
         (SystemClock::default(), PAUSE_MS_MIN, 0, None);
@@ -145,15 +141,15 @@ pub(in crate::cli) async fn follow(
             Err(error) => Err(error),
         };
         match outcome {
-            Ok((summary, line, has_switched)) => {
+            Ok((summary, namespace, has_switched)) => {
                 is_due |= summary.has_put_off_deletes;
                 if last_error.take().is_some() || summary.has_changes() || has_switched {
-                    report(Ok(line));
+                    observer.tell(Event::PassEnded(&namespace, &summary));
                 }
             }
             Err(error) => {
                 if last_error.replace(error.chain()) != Some(error.chain()) {
-                    report(Err(&error));
+                    observer.tell(Event::PassFailed(&error));
                 }
                 // An invalid request would fail again until a file changes.
                 if error.kind() != ErrorKind::InvalidRequest {
@@ -173,14 +169,14 @@ impl Snapshot {
 }
 
 impl Follower<'_> {
-    /// Returns the summary, its line, and whether the alias has moved.
+    /// Returns the summary, the namespace of the pass, and whether the alias has moved.
     async fn pass(
         &mut self,
         files: &TextFiles,
         snapshot: &Snapshot,
         places: &Places<'_>,
-    ) -> Result<(Summary, String, bool)> {
-        let (client, args) = (self.client, self.args);
+    ) -> Result<(Summary, NamespaceName, bool)> {
+        let Context { client, args, .. } = self.context;
         self.importer.notes.begin_pass();
         files
             .notes
@@ -204,7 +200,7 @@ impl Follower<'_> {
                 .map_or(&[], |checkout| &checkout.relatives),
         };
         // A file that has moved meanwhile may have been seen in neither place.
-        let must_delete = !args.watch || self.n_deferrals == DEFERRALS_MAX;
+        let must_delete = !args.documents.watch || self.n_deferrals == DEFERRALS_MAX;
         let may_delete =
             || must_delete || look(places, false).is_ok_and(|(_, now)| now == *snapshot);
         let summary = self.importer.run(files, &destination, &may_delete).await?;
@@ -217,7 +213,6 @@ impl Follower<'_> {
             Some(checkout) => checkout.publish(client).await?,
             None => false,
         };
-        let line = summary.line(name, args);
-        Ok((summary, line, has_switched))
+        Ok((summary, name.clone(), has_switched))
     }
 }

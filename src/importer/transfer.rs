@@ -1,5 +1,6 @@
-//! Sends one file, with a progress bar, and again after a transient failure.
+//! Sends one file, and again after a transient failure.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{Backoff, Retryable};
@@ -9,10 +10,11 @@ use elacsym_api::wire::parameters::Parameters;
 use elacsym_client::retry::sleep;
 use elacsym_client::{Load, Namespace};
 use futures::{StreamExt, TryStreamExt};
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 
 use super::attempt::Attempt;
+use super::context::Context;
+use super::events::{Progress, RunningWork, Work};
 use super::input::Input;
 use super::location::Content;
 use crate::error::{Error, ErrorKind, Result};
@@ -20,6 +22,7 @@ use crate::types::lock::Mutex;
 
 /// A file on its way to a namespace.
 pub(super) struct Transfer<'a> {
+    pub(super) context: Context<'a>,
     pub(super) namespace: &'a Namespace,
     pub(super) parameters: &'a Parameters,
     pub(super) input: &'a Input,
@@ -52,7 +55,7 @@ impl Transfer<'_> {
             })
             .notify(|failure: &Failure, _: Duration| {
                 let (Failure::Reopen(error) | Failure::Request(error)) = failure;
-                eprintln!("elacsym: {}; trying again", error.message());
+                self.context.note(&format!("{}; trying again", error.message()));
             })
             .await
     }
@@ -63,52 +66,38 @@ impl Transfer<'_> {
             Some(content) => content,
             None => self.input.location.open().await.map_err(Failure::Reopen)?,
         };
-        let bar = progress_bar(content.size_bytes, &self.input.label);
+        let work = Work::File(&self.input.label, content.size_bytes);
+        let work = RunningWork::begin(self.context.observer, work);
         let load = Load {
             parameters: self.parameters.pairs(),
             compression: self.input.compression,
             idempotency_key,
         };
-        let stream = with_progress(
-            content.stream,
-            bar.clone(),
-            self.input.compression.is_none(),
-        );
+        let stream = match work.progress() {
+            Some(progress) => {
+                with_progress(content.stream, progress, self.input.compression.is_none())
+            }
+            None => content.stream,
+        };
         let outcome = self.namespace.load(load, stream).await;
-        bar.finish_and_clear();
         outcome.map_err(Failure::Request)
     }
 }
 
-fn progress_bar(bytes: Option<u64>, label: &str) -> ProgressBar {
-    let template = match bytes {
-        Some(_) => {
-            "{prefix} {bar:30} {bytes}/{total_bytes} {binary_bytes_per_sec} {msg} {eta} left"
-        }
-        None => "{prefix} {bytes} {binary_bytes_per_sec} {msg}",
-    };
-    // The bar is drawn only on a terminal.
-    let bar = match bytes {
-        Some(bytes) => ProgressBar::new(bytes),
-        None => ProgressBar::no_length(),
-    };
-    if let Ok(style) = ProgressStyle::with_template(template) {
-        bar.set_style(style);
-    }
-    bar.set_prefix(label.to_owned());
-    bar
-}
-
-/// Advances a bar as a stream is consumed.
-fn with_progress(stream: ByteStream, bar: ProgressBar, counts_lines: bool) -> ByteStream {
+/// Reports the bytes and the lines of a stream as it is consumed.
+fn with_progress(
+    stream: ByteStream,
+    progress: Arc<dyn Progress>,
+    counts_lines: bool,
+) -> ByteStream {
+    let mut n_bytes = 0;
     let mut n_lines = 0;
     let advance = move |frame: &Bytes| {
-        bar.inc(frame.len() as u64);
-        if counts_lines && !bar.is_hidden() {
-            n_lines += frame.iter().filter(|byte| **byte == b'\n').count();
-            let seconds = bar.elapsed().as_secs_f64().max(0.001);
-            bar.set_message(format!("{:.0} rows/s", n_lines as f64 / seconds));
+        n_bytes += frame.len() as u64;
+        if counts_lines {
+            n_lines += frame.iter().filter(|byte| **byte == b'\n').count() as u64;
         }
+        progress.update(n_bytes, n_lines);
     };
     stream.inspect_ok(advance).boxed()
 }

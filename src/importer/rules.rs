@@ -9,7 +9,7 @@ use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use super::arguments::ImportArgs;
 use super::walk::Oddity;
 use crate::error::{Error, Result};
-use crate::format::path::STORE;
+use elacsym_engine::format::path::STORE;
 
 /// Dependencies, the products of builds, and the lock files of programs.
 const GENERATED: [&str; 10] = [
@@ -59,13 +59,16 @@ impl Patterns {
         let is_pattern =
             |text: &&String| args.expects_documents() || compile("", [text.as_str()]).is_ok();
         Ok(Self {
-            included: compile("--include", args.include.iter().map(String::as_str))?,
+            included: compile(
+                "--include",
+                args.documents.include.iter().map(String::as_str),
+            )?,
             excluded: compile(
                 "--exclude",
                 args.exclude.iter().filter(is_pattern).map(String::as_str),
             )?,
             generated: compile("", GENERATED)?,
-            reads_ignored: args.no_ignore,
+            reads_ignored: args.documents.no_ignore,
         })
     }
 

@@ -9,16 +9,16 @@ use reqwest::Method;
 use serde_json::Value;
 use url::Url;
 
-use crate::cli::import::arguments::ImportArgs;
-use crate::cli::import::location::public_address;
+use crate::arguments::ImportArgs;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::location::public_address;
 use crate::store::cloud;
 
 const TIME_LIMIT: Duration = Duration::from_secs(120);
 /// Far more than a page, which is sized by the one before it.
 const REPLY_BYTES_MAX: usize = 256 << 20;
 
-pub(in crate::cli::import) struct Source {
+pub(crate) struct Source {
     http: reqwest::Client,
     url: Url,
     api_key: Option<String>,
@@ -44,10 +44,7 @@ fn collection_url(argument: &Path) -> Option<Url> {
 
 impl Source {
     /// The collection that the arguments name, if any. Errors: `InvalidRequest` if they name more.
-    pub(in crate::cli::import) fn find(
-        files: &[PathBuf],
-        args: &ImportArgs,
-    ) -> Result<Option<Self>> {
+    pub(crate) fn find(files: &[PathBuf], args: &ImportArgs) -> Result<Option<Self>> {
         let url = files.iter().find_map(|argument| collection_url(argument));
         let Some(url) = url.filter(|_| args.format.is_none()) else {
             return Ok(None);

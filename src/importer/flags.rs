@@ -1,4 +1,4 @@
-//! The flags of `elacsym import`: the files that each applies to, and its name in the messages of a server, which knows only parameters.
+//! The files that each flag applies to.
 
 use elacsym_api::import::Format;
 use serde_json::Value;
@@ -7,31 +7,6 @@ use super::arguments::ImportArgs;
 use super::input::Input;
 use super::text_files;
 use crate::error::{Error, Result};
-
-/// The parameters that messages name, and their flags.
-const FLAGS: [(&str, &str); 21] = [
-    ("column", "--column"),
-    ("convert", "--convert"),
-    ("dates", "--dates"),
-    ("decimal", "--decimal"),
-    ("distance_metric", "--distance-metric"),
-    ("encoding", "--encoding"),
-    ("exclude", "--exclude"),
-    ("format", "--format"),
-    ("header=false", "--no-header"),
-    ("id", "--id"),
-    ("long_text", "--long-text"),
-    ("map", "--map"),
-    ("nested", "--nested"),
-    ("number_rows", "--number-rows"),
-    ("on_error", "--on-error"),
-    ("path", "--path"),
-    ("quoting", "--quoting"),
-    ("read_timeout", "--read-timeout"),
-    ("schema", "--schema"),
-    ("ttl_seconds", "--ttl-seconds"),
-    ("vector", "--vector"),
-];
 
 /// Kinds of files, and their name in a message. `None` stands for those that are cut into chunks.
 type FileKinds = (&'static [Option<Format>], &'static str);
@@ -86,34 +61,46 @@ pub(super) fn check_effects(args: &ImportArgs, inputs: &[Input], has_texts: bool
     let has_partitions = inputs.iter().any(|input| input.found_path.contains('='));
     let flags = [
         ("--embed", args.embed.is_some(), WORDS),
-        ("--chunk-size", args.chunk_size.is_some(), TEXTS),
-        ("--chunk-overlap", args.chunk_overlap.is_some(), TEXTS),
-        ("--prune", args.prune, TEXTS),
-        ("--prune-excluded", args.prune_excluded, TEXTS),
-        ("--moved", args.moved, TEXTS),
-        ("--include", !args.include.is_empty(), TEXTS),
-        ("--no-ignore", args.no_ignore, TEXTS),
-        ("--convert", !args.convert.is_empty(), TEXTS),
-        ("--read-timeout", args.read_timeout.is_some(), TEXTS),
-        ("--id", args.id.is_some(), ROWS),
-        ("--vector", args.vector.is_some(), ROWS),
-        ("--map", !args.map.is_empty() && !has_partitions, ROWS),
+        ("--chunk-size", args.documents.chunk_size.is_some(), TEXTS),
+        (
+            "--chunk-overlap",
+            args.documents.chunk_overlap.is_some(),
+            TEXTS,
+        ),
+        ("--prune", args.documents.prune, TEXTS),
+        ("--prune-excluded", args.documents.prune_excluded, TEXTS),
+        ("--moved", args.documents.moved, TEXTS),
+        ("--include", !args.documents.include.is_empty(), TEXTS),
+        ("--no-ignore", args.documents.no_ignore, TEXTS),
+        ("--convert", !args.documents.convert.is_empty(), TEXTS),
+        (
+            "--read-timeout",
+            args.documents.read_timeout.is_some(),
+            TEXTS,
+        ),
+        ("--id", args.tables.id.is_some(), ROWS),
+        ("--vector", args.tables.vector.is_some(), ROWS),
+        (
+            "--map",
+            !args.tables.map.is_empty() && !has_partitions,
+            ROWS,
+        ),
         (
             "--exclude",
             !args.exclude.is_empty() && !has_partitions,
             WORDS,
         ),
-        ("--number-rows", args.number_rows, ROWS),
-        ("--json-column", !args.json_column.is_empty(), ROWS),
-        ("--long-text", args.long_text.is_some(), ROWS),
-        ("--path", args.path.is_some(), JSON),
-        ("--nested", args.nested, JSON),
+        ("--number-rows", args.tables.number_rows, ROWS),
+        ("--json-column", !args.tables.json_column.is_empty(), ROWS),
+        ("--long-text", args.tables.long_text.is_some(), ROWS),
+        ("--path", args.tables.path.is_some(), JSON),
+        ("--nested", args.tables.nested, JSON),
         ("--encoding", args.encoding.is_some(), ENCODED),
-        ("--decimal", args.decimal.is_some(), TABLES),
-        ("--dates", args.dates.is_some(), TABLES),
-        ("--no-header", args.no_header, TABLES),
-        ("--quoting", args.quoting.is_some(), TABLES),
-        ("--column", !args.column.is_empty(), TABLES),
+        ("--decimal", args.tables.decimal.is_some(), TABLES),
+        ("--dates", args.tables.dates.is_some(), TABLES),
+        ("--no-header", args.tables.no_header, TABLES),
+        ("--quoting", args.tables.quoting.is_some(), TABLES),
+        ("--column", !args.tables.column.is_empty(), TABLES),
     ];
     for (flag, is_given, (own_kinds, description)) in flags {
         if is_given && !kinds.iter().any(|kind| own_kinds.contains(kind)) {
@@ -129,8 +116,17 @@ pub(super) fn check_effects(args: &ImportArgs, inputs: &[Input], has_texts: bool
 ///
 /// Errors: `InvalidRequest`.
 pub(super) fn check_column_types(args: &ImportArgs, stored_schema: &Value) -> Result<()> {
-    for (column, wanted) in args.column.iter().filter_map(|text| text.rsplit_once('=')) {
-        let mut renames = args.map.iter().filter_map(|text| text.split_once('='));
+    for (column, wanted) in args
+        .tables
+        .column
+        .iter()
+        .filter_map(|text| text.rsplit_once('='))
+    {
+        let mut renames = args
+            .tables
+            .map
+            .iter()
+            .filter_map(|text| text.split_once('='));
         let attribute = renames
             .rfind(|(old, _)| *old == column)
             .map_or(column, |(_, new)| new);
@@ -147,38 +143,4 @@ pub(super) fn check_column_types(args: &ImportArgs, stored_schema: &Value) -> Re
         }
     }
     Ok(())
-}
-
-/// Rewrites a message with flags in place of parameters. These stand first in parentheses, or follow one that does.
-pub(super) fn in_message(message: &str) -> String {
-    let mut message = message.to_owned();
-    for (parameter, flag) in FLAGS {
-        for lead in ["parameter ", "the option "] {
-            message = message.replace(&format!("{lead}`{parameter}`"), flag);
-        }
-        message = message.replace(&format!("(`{parameter}`"), &format!("({flag}"));
-    }
-    for (parameter, flag) in FLAGS {
-        let pattern = format!(", `{parameter}`)");
-        let follows_flag = |offset: &usize| {
-            message[..*offset]
-                .rsplit(' ')
-                .next()
-                .is_some_and(|word| word.starts_with("(--"))
-        };
-        if let Some(offset) = message.find(&pattern).filter(follows_flag) {
-            message.replace_range(offset..offset + pattern.len(), &format!(", {flag})"));
-        }
-    }
-    message
-        .replace("`distance_metric`", "--distance-metric")
-        .replace("encoding: expected", "--encoding: expected")
-}
-
-/// Like [`in_message`], for an error.
-pub(super) fn in_error(error: Error) -> Error {
-    if in_message(error.message()) == error.message() {
-        return error;
-    }
-    Error::new(error.kind(), error.code(), in_message(&error.chain()))
 }

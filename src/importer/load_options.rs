@@ -1,0 +1,206 @@
+//! The declarations and the parameters of a load that the arguments stand for.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use elacsym_api::files::schema_file::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
+use serde_json::{Map, Value, json};
+
+use super::arguments::ImportArgs;
+use super::input::Input;
+use super::location::unreadable_error;
+use crate::config::ModelSettings;
+use crate::error::{Error, Result};
+
+/// The arguments, as they apply to a namespace with this schema.
+#[derive(Clone, Copy)]
+pub(super) struct LoadOptions<'a> {
+    pub(super) args: &'a ImportArgs,
+    pub(super) stored_schema: &'a Value,
+}
+
+impl LoadOptions<'_> {
+    /// The declarations of `--schema`, or of the schema file beside an input, with that of `--embed`. Errors: as [`Self::parameters`].
+    pub(super) fn declarations(&self, input: Option<&Input>) -> Result<Option<Map<String, Value>>> {
+        let mut schema = self.schema_file(input)?;
+        if let (None, Some(text), true) = (
+            &schema,
+            &self.args.schema,
+            input.is_none() || self.args.embed.is_some(),
+        ) {
+            let invalid =
+                |error| Error::invalid("--schema is not JSON of a schema").with_source(error);
+            schema = Some(serde_json::from_str(text).map_err(invalid)?);
+        }
+        if let Some(name) = &self.args.embed {
+            let defaults = self.embedding(name);
+            match schema
+                .get_or_insert_default()
+                .entry(name)
+                .or_insert_with(|| defaults.clone())
+            {
+                Value::Object(options) => {
+                    let embed = options
+                        .entry("embed")
+                        .or_insert_with(|| defaults["embed"].clone());
+                    let declared_model = embed.as_str().or(embed["model"].as_str());
+                    if declared_model.is_none_or(|declared| {
+                        self.args
+                            .model
+                            .as_ref()
+                            .is_some_and(|model| model != declared)
+                    }) {
+                        return Err(Error::invalid(format!(
+                            "the schema gives `{name}` the option `embed`: {embed}, which contradicts --embed or --model: change one of them"
+                        )));
+                    }
+                }
+                kind => *kind = json!({"type": kind, "embed": defaults["embed"]}),
+            }
+        }
+        Ok(schema)
+    }
+
+    /// The body that creates the namespace without vectors, if the file's schema says that they are optional: only those that are
+    /// added later may be missing. Errors: as [`Self::parameters`].
+    pub(super) fn creation(&self, input: &Input) -> Result<Option<Value>> {
+        let schema = self.schema_file(Some(input))?.unwrap_or_default();
+        let body = || json!({"create_namespace": true, "schema": {"id": schema.get("id")}});
+        Ok((schema.get(OPTIONAL_VECTORS_KEY) == Some(&Value::Bool(true))).then(body))
+    }
+
+    /// The columns that a file must have. Among several, each may have its own, so only the first is asked for the texts and vectors.
+    pub(super) fn required_columns(
+        &self,
+        position: usize,
+        n_files: usize,
+        has_texts: bool,
+    ) -> Vec<String> {
+        let mut columns = Vec::new();
+        if position == 0 {
+            columns.extend(self.args.embed.clone().filter(|_| !has_texts));
+            columns.extend(self.args.tables.vector.clone());
+        }
+        if n_files == 1 {
+            let renamed = self
+                .args
+                .tables
+                .map
+                .iter()
+                .filter_map(|text| text.split_once('='));
+            let typed = self
+                .args
+                .tables
+                .column
+                .iter()
+                .filter_map(|text| text.rsplit_once('='));
+            columns.extend(renamed.chain(typed).map(|(column, _)| column.to_owned()));
+            columns.extend(self.args.tables.json_column.iter().cloned());
+        }
+        columns
+    }
+
+    /// The parameters for one file, or for none. Errors: `InvalidRequest` or `Unavailable` for its schema file.
+    pub(super) fn parameters(&self, input: Option<&Input>) -> Result<Vec<(&'static str, String)>> {
+        let (schema, nesting) = match self.declarations(input)? {
+            Some(mut schema) => {
+                schema.remove(OPTIONAL_VECTORS_KEY);
+                let nesting = schema.remove(NESTING_KEY).unwrap_or_default();
+                // Minified, since it goes into the URL.
+                (Some(Value::Object(schema).to_string()), nesting)
+            }
+            None => (self.args.schema.clone(), Value::Null),
+        };
+        let flag = |is_flag_given: bool| is_flag_given.then(|| "true".to_owned());
+        let single_values = [
+            ("format", input.map(|input| input.format.clone())),
+            ("on_error", Some(self.args.on_error.clone())),
+            ("id", self.args.tables.id.clone()),
+            ("vector", self.args.tables.vector.clone()),
+            ("number_rows", flag(self.args.tables.number_rows)),
+            ("nested", flag(self.args.tables.nested)),
+            (
+                "ttl_seconds",
+                self.args.ttl_seconds.map(|seconds| seconds.to_string()),
+            ),
+            ("schema", schema),
+            ("distance_metric", self.args.distance_metric.clone()),
+            ("encoding", self.args.encoding.clone()),
+            ("decimal", self.args.tables.decimal.clone()),
+            ("dates", self.args.tables.dates.clone()),
+            (
+                "header",
+                self.args.tables.no_header.then(|| "false".to_owned()),
+            ),
+            ("quoting", self.args.tables.quoting.clone()),
+            ("path", self.args.tables.path.clone()),
+            ("long_text", self.args.tables.long_text.clone()),
+            ("dry_run", flag(self.args.dry_run)),
+        ];
+        let mut parameters: Vec<_> = single_values
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect();
+        for (name, values) in [
+            ("map", &self.args.tables.map),
+            ("exclude", &self.args.exclude),
+            ("column", &self.args.tables.column),
+            ("json", &self.args.tables.json_column),
+        ] {
+            parameters.extend(values.iter().map(|value| (name, value.clone())));
+        }
+        for name in ["object", "json"] {
+            let paths = nesting[name]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str);
+            parameters.extend(paths.map(|path| (name, path.to_owned())));
+        }
+        Ok(parameters)
+    }
+
+    /// The declaration of the attribute that `--embed` names. One that the namespace has keeps its options, and by default its model.
+    fn embedding(&self, name: &str) -> Value {
+        let stored_model = self.stored_schema[name]["embed"]["model"].as_str();
+        let model = self.args.model.as_deref().or(stored_model);
+        json!({"type": "string", "embed": model.unwrap_or(ModelSettings::DEFAULT_NAME)})
+    }
+
+    /// Reads the schema file that `--schema` names, or else the one beside the input; `None` if there is none.
+    fn schema_file(&self, input: Option<&Input>) -> Result<Option<Map<String, Value>>> {
+        let path = match (
+            &self.args.schema,
+            input.and_then(|input| input.location.regular_file()),
+        ) {
+            (Some(text), _) if text.trim_start().starts_with('{') => None,
+            (Some(path), _) => Some(PathBuf::from(path)),
+            (None, path) => path
+                .map(|path| {
+                    PathBuf::from(OsString::from_iter([
+                        path.as_os_str(),
+                        SCHEMA_SUFFIX.as_ref(),
+                    ]))
+                })
+                .filter(|path| path.is_file()),
+        };
+        path.map(|path| self.read_schema(&path)).transpose()
+    }
+
+    fn read_schema(&self, path: &Path) -> Result<Map<String, Value>> {
+        let text = std::fs::read_to_string(path).map_err(|error| unreadable_error(path, error))?;
+        let mut schema: Map<String, Value> =
+            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
+                Error::invalid(format!("`{}` is not JSON of a schema", path.display()))
+                    .with_source(error)
+            })?;
+        // The flag overrides the metric of an export.
+        if self.args.distance_metric.is_some() {
+            let indexes = schema
+                .values_mut()
+                .filter_map(|options| options.get_mut("ann")?.as_object_mut());
+            indexes.for_each(|ann| drop(ann.remove("distance_metric")));
+        }
+        Ok(schema)
+    }
+}
