@@ -11,8 +11,6 @@ use crate::runtime::clock::sleep_ms;
 use crate::types::NamespaceName;
 use crate::write::expiry;
 
-/// Names per listing.
-const NAMES_PER_PAGE: usize = 500;
 /// The first pass begins within this time, so that a server which restarts often still makes it; milliseconds.
 const FIRST_PASS_MS_MAX: u64 = 60_000;
 
@@ -50,13 +48,9 @@ impl Jobs {
     }
 
     async fn pass(&self, deadline: Deadline) -> Result<()> {
-        let mut start_after = None;
-        loop {
-            let page = self
-                .catalog
-                .list("", start_after.as_ref(), NAMES_PER_PAGE)
-                .await?;
-            for name in &page.names {
+        let mut pager = self.catalog.names("");
+        while let Some(names) = pager.next().await? {
+            for name in &names {
                 match self.meet_deadline_in(name, deadline).await {
                     Err(error) if error.code() != Code::NamespaceNotFound => {
                         self.report_erasure_failure(Some(name), &error);
@@ -64,11 +58,8 @@ impl Jobs {
                     _ => {}
                 }
             }
-            start_after = page.next_after;
-            if start_after.is_none() {
-                return self.catalog.reap(false).await.map(drop);
-            }
         }
+        self.catalog.reap(false).await.map(drop)
     }
 
     async fn meet_deadline_in(&self, name: &NamespaceName, deadline: Deadline) -> Result<()> {

@@ -2,12 +2,9 @@
 
 use std::collections::VecDeque;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, NamePager};
 use crate::error::Result;
 use crate::types::{NamespaceName, limits};
-
-/// Names requested per listing.
-const NAMES_PER_PAGE: usize = 500;
 
 /// The progress of the sweep.
 #[derive(Debug)]
@@ -18,18 +15,8 @@ pub(super) struct Sweep {
     next_ms: u64,
     /// Names listed but not yet checked.
     names: VecDeque<NamespaceName>,
-    cursor: SweepCursor,
-}
-
-/// The position of the name listing.
-#[derive(Debug, PartialEq, Eq)]
-enum SweepCursor {
-    /// No sweep is in progress.
-    Idle,
-    /// Continue after this name, or from the start.
-    After(Option<NamespaceName>),
-    /// All names of this sweep have been listed.
-    Listed,
+    /// The listing of the sweep in progress.
+    pager: Option<NamePager>,
 }
 
 impl Sweep {
@@ -41,39 +28,32 @@ impl Sweep {
             interval_ms,
             next_ms: now_ms.saturating_add(phase_ms),
             names: VecDeque::new(),
-            cursor: SweepCursor::Idle,
+            pager: None,
         }
     }
 
     /// Whether a sweep is due or in progress.
     pub(super) fn is_active(&self, now_ms: u64) -> bool {
-        self.interval_ms > 0 && (self.cursor != SweepCursor::Idle || now_ms >= self.next_ms)
+        self.interval_ms > 0 && (self.pager.is_some() || now_ms >= self.next_ms)
     }
 
-    /// Returns the names to check in this round. Errors: as `Catalog::list`; the sweep resumes in the next round.
+    /// Returns the names to check in this round. Errors: as `NamePager::next`; the sweep resumes in the next round.
     pub(super) async fn next_names(
         &mut self,
         catalog: &Catalog,
         now_ms: u64,
     ) -> Result<Vec<NamespaceName>> {
-        if self.cursor == SweepCursor::Idle {
+        if self.pager.is_none() {
             self.next_ms = now_ms.saturating_add(self.interval_ms);
-            self.cursor = SweepCursor::After(None);
         }
-        if let (true, SweepCursor::After(start_after)) = (self.names.is_empty(), &self.cursor) {
-            let page = catalog
-                .list("", start_after.as_ref(), NAMES_PER_PAGE)
-                .await?;
-            self.names = page.names.into();
-            self.cursor = match page.next_after {
-                Some(last_name) => SweepCursor::After(Some(last_name)),
-                None => SweepCursor::Listed,
-            };
+        let pager = self.pager.get_or_insert_with(|| catalog.names(""));
+        if self.names.is_empty() {
+            self.names = pager.next().await?.unwrap_or_default().into();
         }
         let n_names = self.names.len().min(limits::SWEPT_PER_ROUND_MAX);
         let names = self.names.drain(..n_names).collect();
-        if self.names.is_empty() && self.cursor == SweepCursor::Listed {
-            self.cursor = SweepCursor::Idle;
+        if self.names.is_empty() && pager.has_ended() {
+            self.pager = None;
         }
         Ok(names)
     }

@@ -8,6 +8,7 @@ mod clearing;
 mod fork;
 mod lifecycle;
 pub(crate) mod name;
+mod pager;
 mod reap;
 mod registry;
 mod retire;
@@ -27,6 +28,7 @@ use crate::types::lock::{Mutex, RwLock};
 
 pub(crate) use self::charge::ModelCharge;
 pub use self::name::NamespacePage;
+pub use self::pager::NamePager;
 pub use self::reap::ReapReport;
 pub(crate) use self::reap::{birth_name, read_genesis};
 
@@ -116,6 +118,11 @@ impl Catalog {
     ) -> Result<NamespacePage> {
         let page = name::list(&*self.shared.bucket, prefix, start_after, limit).await;
         self.shared.inspect_damage(page)
+    }
+
+    /// Begins a walk over the names with a prefix.
+    pub(crate) fn names(&self, prefix: &str) -> NamePager {
+        NamePager::new(&self.shared, prefix)
     }
 
     /// The number of a name's records: one for each creation and deletion. Opens nothing. Errors: `Unavailable`, `Corrupted`.

@@ -17,9 +17,6 @@ use crate::types::NamespaceName;
 use crate::types::limits::NAMESPACE_NAME_BYTES_MAX;
 use crate::types::write::WriteOutcome;
 
-/// Namespaces per listing request.
-const NAMES_PER_PAGE: usize = 500;
-
 /// A database in a bucket or a directory. Cheap to clone.
 ///
 /// Dropping the last handle, including those to namespaces, stops background work without waiting. Acknowledged writes are
@@ -62,22 +59,16 @@ impl Elacsym {
 
     /// Lists the namespaces that start with `prefix`, in order.
     pub async fn list(&self, prefix: &str) -> Result<Vec<String>> {
-        let (mut names, mut start_after) = (Vec::new(), None);
+        let mut names = Vec::new();
         // The store must not see characters that no name has, such as `/`.
         if !prefix.bytes().all(NamespaceName::allows) || prefix.len() > NAMESPACE_NAME_BYTES_MAX {
             return Ok(names);
         }
-        loop {
-            let page = self
-                .engine()?
-                .list(prefix, start_after.as_ref(), NAMES_PER_PAGE)
-                .await?;
-            names.extend(page.names.iter().map(ToString::to_string));
-            start_after = page.next_after;
-            if start_after.is_none() {
-                return Ok(names);
-            }
+        let mut pager = self.engine()?.names(prefix);
+        while let Some(page) = pager.next().await? {
+            names.extend(page.iter().map(ToString::to_string));
         }
+        Ok(names)
     }
 
     /// Renders the metrics in the Prometheus text format.

@@ -11,7 +11,7 @@ use crate::types::quota::Footprint;
 use crate::types::settings::Settings;
 use crate::types::{DistanceMetric, NamespaceName, NamespaceSchema, Timestamp, WalSeq};
 
-pub use crate::catalog::NamespacePage;
+pub use crate::catalog::{NamePager, NamespacePage};
 
 /// A namespace's metadata at one state.
 #[derive(Debug, Clone)]

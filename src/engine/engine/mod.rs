@@ -24,7 +24,7 @@ use std::sync::Arc;
 use self::describe::Description;
 use crate::ThreadSafe;
 use crate::boxed;
-use crate::catalog::{Attempt, Catalog, NamespacePage};
+use crate::catalog::{Attempt, Catalog, NamePager, NamespacePage};
 use crate::error::{Error, ErrorKind, Result};
 use crate::maintain;
 use crate::namespace::NodeState;
@@ -291,6 +291,11 @@ impl Engine {
         limit: usize,
     ) -> Result<NamespacePage> {
         self.catalog.list(prefix, start_after, limit).await
+    }
+
+    /// Begins a walk over all live namespaces with a prefix.
+    pub fn names(&self, prefix: &str) -> NamePager {
+        self.catalog.names(prefix)
     }
 
     /// Whether the engine accepts requests. False while draining.

@@ -143,9 +143,6 @@ async fn check_with_engine(
     outcome
 }
 
-/// Namespaces per listing request.
-const LIST_PAGE_SIZE: usize = 1_000;
-
 /// Visits one namespace, or all.
 async fn for_each_namespace(
     engine: &Engine,
@@ -155,17 +152,13 @@ async fn for_each_namespace(
     if let Some(name) = namespace {
         return visit(name).await;
     }
-    let mut after_name: Option<NamespaceName> = None;
-    loop {
-        let page = engine.list("", after_name.as_ref(), LIST_PAGE_SIZE).await?;
-        for name in &page.names {
+    let mut pager = engine.names("");
+    while let Some(names) = pager.next().await? {
+        for name in &names {
             visit(name).await?;
         }
-        after_name = page.next_after;
-        if after_name.is_none() {
-            return Ok(());
-        }
     }
+    Ok(())
 }
 
 /// Prints a namespace's checksum. A failure does not stop the others: the check has already reported it.

@@ -7,9 +7,6 @@ use crate::engine::{Engine, GcReport, ReapReport};
 use crate::error::{Code, Result};
 use crate::types::NamespaceName;
 
-/// Namespaces per listing request.
-const LIST_PAGE_SIZE: usize = 500;
-
 /// Garbage-collects one namespace, or all including deleted ones. Errors: stops at the first namespace that fails, unless it
 /// is one of all and its encryption key is revoked.
 pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) -> Result<()> {
@@ -34,10 +31,9 @@ pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) ->
 
 async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
     let mut total_report = GcReport::default();
-    let mut after_name: Option<NamespaceName> = None;
-    loop {
-        let page = engine.list("", after_name.as_ref(), LIST_PAGE_SIZE).await?;
-        for name in &page.names {
+    let mut pager = engine.names("");
+    while let Some(names) = pager.next().await? {
+        for name in &names {
             match collect(engine, name, dry_run, &mut total_report).await {
                 // Deleted since the listing.
                 Err(error) if error.code() == Code::NamespaceNotFound => {}
@@ -46,10 +42,6 @@ async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
                 }
                 outcome => outcome?,
             }
-        }
-        match page.next_after {
-            Some(last_name) => after_name = Some(last_name),
-            None => break,
         }
     }
     let n_strays = engine.admin().mark_strays(dry_run).await?;

@@ -8,9 +8,6 @@ use crate::error::{Error, Result};
 use crate::format::path;
 use crate::types::{NamespaceName, Timestamp};
 
-/// Names per listing.
-const NAMES_PER_PAGE: usize = 500;
-
 /// The advisory record of the last sweep. Format: `docs/format/paths.md`.
 #[derive(Debug, Default)]
 struct SweepRecord {
@@ -81,27 +78,28 @@ impl Run<'_> {
         &self,
         mut place: Option<NamespaceName>,
     ) -> Result<Option<NamespaceName>> {
-        let catalog = &self.jobs.catalog;
+        let mut pager = self.jobs.catalog.names("").after(place.clone());
         let mut is_first_page = true;
-        while self.remaining_ms() > 0 {
-            let page = catalog.list("", place.as_ref(), NAMES_PER_PAGE).await?;
+        while self.remaining_ms() > 0
+            && let Some(names) = pager.next().await?
+        {
             // One namespace that takes too long must not keep every run from those after it.
             let n_given_up = usize::from(is_first_page && self.remaining_ms() > 0);
             is_first_page = false;
-            let Some(n_done) = self.visit_page(&page.names).await else {
-                place = page.next_after;
-                if place.is_some() {
-                    continue;
-                }
+            let first_unfinished = self.visit_page(&names).await;
+            let n_passed = first_unfinished.map_or(names.len(), |n_done| n_done.max(n_given_up));
+            if n_passed == names.len() && pager.has_ended() {
+                place = None;
+            } else if n_passed > 0 {
+                place = Some(names[n_passed - 1].clone());
+            }
+            if first_unfinished.is_some() {
+                break;
+            }
+            if pager.has_ended() {
                 self.report.lock().has_swept = true;
                 return Ok(None);
-            };
-            place = match n_done.max(n_given_up) {
-                0 => place,
-                n_passed if n_passed == page.names.len() => page.next_after,
-                n_passed => page.names.get(n_passed - 1).cloned(),
-            };
-            break;
+            }
         }
         self.report.lock().is_out_of_time = true;
         Ok(place)

@@ -18,8 +18,6 @@ use crate::types::{NamespaceName, Timestamp};
 
 /// The prefix of the names of scheduled backups, which alone are pruned.
 const SCHEDULED_NAME_PREFIX: &str = "auto-";
-/// Names per listing of a scheduled run.
-const NAMES_PER_PAGE: usize = 500;
 /// A scheduled run begins at a random point in this fraction of its interval, so that one server usually does the work.
 const INTERVAL_JITTER_DIVISOR: u64 = 10;
 
@@ -316,22 +314,17 @@ impl Backups {
     pub async fn back_up_all(&self) -> Result<()> {
         let options = &self.shared.options.backup;
         let backup = scheduled_name(self.shared.clock.now(), options.interval_ms);
-        let mut start_after = None;
-        loop {
-            let page = self
-                .catalog
-                .list(&options.prefix, start_after.as_ref(), NAMES_PER_PAGE)
-                .await?;
-            for name in page.names.iter().take_while(|_| self.shared.is_ready()) {
+        let mut pager = self.catalog.names(&options.prefix);
+        while self.shared.is_ready()
+            && let Some(names) = pager.next().await?
+        {
+            for name in names.iter().take_while(|_| self.shared.is_ready()) {
                 if let Err(error) = without_races(self.back_up_if_changed(name, &backup).await) {
                     tracing::warn!(namespace = %name, error = %error.chain(), "scheduled backup failed");
                 }
             }
-            start_after = page.next_after.filter(|_| self.shared.is_ready());
-            if start_after.is_none() {
-                return Ok(());
-            }
         }
+        Ok(())
     }
 
     /// Does for one namespace what `back_up_all` does, if the schedule covers it. Errors: as `create`.

@@ -18,8 +18,6 @@ use crate::lsm::state::Lifecycle;
 use crate::namespace::Namespace;
 use crate::types::{NamespaceId, NamespaceName};
 
-/// Names per listing.
-const NAMES_PER_PAGE: usize = 1_000;
 /// Namespaces looked at together.
 const CONCURRENCY: usize = 32;
 
@@ -67,12 +65,9 @@ impl<'a> Discovery<'a> {
             }
             Ok::<_, Error>(Some((id, name, birth)))
         };
-        let mut start_after = None;
-        loop {
-            let page = catalog
-                .list("", start_after.as_ref(), NAMES_PER_PAGE)
-                .await?;
-            let births = stream::iter(page.names).map(birth_of);
+        let mut pager = catalog.names("");
+        while let Some(names) = pager.next().await? {
+            let births = stream::iter(names).map(birth_of);
             let births: Vec<_> = births.buffered(CONCURRENCY).try_collect().await?;
             let mut sources = Vec::new();
             for (id, name, birth) in births.into_iter().flatten() {
@@ -82,11 +77,8 @@ impl<'a> Discovery<'a> {
                 }
             }
             self.visit(sources).await?;
-            start_after = page.next_after;
-            if start_after.is_none() {
-                return Ok(());
-            }
         }
+        Ok(())
     }
 
     /// Notes all incarnations that some names have had.
