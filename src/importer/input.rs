@@ -132,10 +132,7 @@ fn data_of(context: Context<'_>, folder: &str, paths: Vec<String>) -> Result<Vec
 }
 
 fn web_file(url: url::Url) -> Result<Match> {
-    cloud::provide_tls();
-    let client = reqwest::Client::builder().build();
-    let client = client
-        .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;
+    let client = cloud::http_client(|builder| builder)?;
     let label = public_address(&url);
     Ok((Location::Web(client, url), label, String::new()))
 }

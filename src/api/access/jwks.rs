@@ -122,21 +122,12 @@ impl KeySet {
                         "expected a file, an https:// URL, or an http:// URL on a loopback address",
                     )
                 })?;
-                store::cloud::provide_tls();
-                let client = reqwest::Client::builder()
-                    .timeout(TIMEOUT)
-                    .redirect(reqwest::redirect::Policy::none());
-                let client = if is_loopback(&url) {
-                    client.no_proxy()
-                } else {
-                    client
-                };
-                Source::Url(
-                    client.build().map_err(|error| {
-                        invalid("cannot create an HTTP client").with_source(error)
-                    })?,
-                    url,
-                )
+                let client = store::cloud::http_client_for(is_loopback(&url), |builder| {
+                    builder
+                        .timeout(TIMEOUT)
+                        .redirect(reqwest::redirect::Policy::none())
+                });
+                Source::Url(client?, url)
             }
         };
         Ok(Self {

@@ -55,16 +55,14 @@ impl Source {
                 "`{label}` is a collection, which is copied alone: import the others separately"
             )));
         }
-        cloud::provide_tls();
         // A redirect would take the key along.
-        let http = reqwest::Client::builder()
-            .redirect(reqwest::redirect::Policy::none())
-            .timeout(TIME_LIMIT)
-            .build();
+        let http = cloud::http_client(|builder| {
+            builder
+                .redirect(reqwest::redirect::Policy::none())
+                .timeout(TIME_LIMIT)
+        })?;
         Ok(Some(Self {
-            http: http.map_err(|error| {
-                Error::internal("cannot create an HTTP client").with_source(error)
-            })?,
+            http,
             url,
             api_key: args.qdrant_api_key.clone(),
             label,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use elacsym_api::{EmbeddedService, Service};
 use elacsym_client::{Client, HttpTransport};
+use reqwest::{Certificate, ClientBuilder, Identity};
 
 use super::{SettingsArgs, startup};
 use crate::config::{self, Settings};
@@ -30,35 +31,38 @@ pub(super) struct ServerArgs {
 }
 
 impl ServerArgs {
-    /// Begins an HTTP client with the certificates of the flags. Errors: `InvalidRequest` naming a file.
-    pub(super) fn http(&self) -> Result<reqwest::ClientBuilder> {
-        store::cloud::provide_tls();
-        let read_file = |path: &Path| {
-            std::fs::read(path).map_err(|error| {
-                Error::invalid(format!("cannot read `{}`", path.display())).with_source(error)
-            })
+    /// Builds an HTTP client with the certificates of the flags. Errors: `InvalidRequest` naming a file.
+    pub(super) fn http_client(
+        &self,
+        configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
+    ) -> Result<reqwest::Client> {
+        let authorities = self.ca_cert.as_deref().map(read_authorities).transpose()?;
+        let identity = self.identity()?;
+        store::cloud::http_client(|mut builder| {
+            if let Some(authorities) = authorities {
+                builder = builder.tls_certs_merge(authorities);
+            }
+            if let Some(identity) = identity {
+                builder = builder.identity(identity);
+            }
+            configure(builder)
+        })
+    }
+
+    fn identity(&self) -> Result<Option<Identity>> {
+        let Some(certificate_path) = &self.client_cert else {
+            return Ok(None);
         };
-        let mut client_builder = reqwest::Client::builder();
-        if let Some(path) = &self.ca_cert {
-            let authorities = reqwest::Certificate::from_pem_bundle(&read_file(path)?)
-                .ok()
-                .filter(|certificates| !certificates.is_empty());
-            client_builder = client_builder.tls_certs_merge(
-                authorities
-                    .ok_or_else(|| Error::invalid("--ca-cert: expected PEM certificates"))?,
-            );
+        let mut pem = read_file(certificate_path)?;
+        if let Some(key_path) = &self.client_key {
+            pem.push(b'\n');
+            pem.extend(read_file(key_path)?);
         }
-        if self.client_cert.is_some() {
-            let files = self
-                .client_cert
-                .iter()
-                .chain(&self.client_key)
-                .map(|path| read_file(path));
-            let identity =
-                reqwest::Identity::from_pem(&files.collect::<Result<Vec<_>>>()?.join(&b'\n'));
-            client_builder = client_builder.identity(identity.map_err(|_| Error::invalid("--client-cert and --client-key: expected a PEM certificate and its private key"))?);
-        }
-        Ok(client_builder)
+        Identity::from_pem(&pem).map(Some).map_err(|_| {
+            Error::invalid(
+                "--client-cert and --client-key: expected a PEM certificate and its private key",
+            )
+        })
     }
 
     /// The URL with a scheme and no trailing slash.
@@ -66,6 +70,19 @@ impl ServerArgs {
         let url = self.url.as_deref().unwrap_or("http://127.0.0.1:3000");
         let scheme = if url.contains("://") { "" } else { "http://" };
         format!("{scheme}{}", url.trim_end_matches('/'))
+    }
+}
+
+fn read_file(path: &Path) -> Result<Vec<u8>> {
+    std::fs::read(path).map_err(|error| {
+        Error::invalid(format!("cannot read `{}`", path.display())).with_source(error)
+    })
+}
+
+fn read_authorities(path: &Path) -> Result<Vec<Certificate>> {
+    match Certificate::from_pem_bundle(&read_file(path)?) {
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
+        _ => Err(Error::invalid("--ca-cert: expected PEM certificates")),
     }
 }
 
@@ -111,13 +128,12 @@ impl TargetArgs {
     }
 
     fn server_client(&self) -> Result<Client> {
-        let builder = self.server.http()?;
-        // A server under backpressure may stop reading for a while.
-        #[cfg(target_os = "linux")]
-        let builder = builder.tcp_user_timeout(None);
-        let http = builder
-            .build()
-            .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;
+        let http = self.server.http_client(|builder| {
+            // A server under backpressure may stop reading for a while.
+            #[cfg(target_os = "linux")]
+            let builder = builder.tcp_user_timeout(None);
+            builder
+        })?;
         let transport = HttpTransport::new(http, self.server.url(), self.api_key.clone());
         Ok(Client::new(transport))
     }

@@ -96,16 +96,11 @@ impl Transport {
 
 #[cfg(feature = "cloud")]
 fn build_client(settings: &ModelSettings) -> Option<reqwest::Client> {
-    crate::store::cloud::provide_tls();
     // A redirect would send the texts to an address that the operator has not named.
-    let builder = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
-    let builder = if settings.is_loopback() {
-        builder.no_proxy()
-    } else {
-        builder
-    };
-    builder
-        .build()
+    let client = crate::store::cloud::http_client_for(settings.is_loopback(), |builder| {
+        builder.redirect(reqwest::redirect::Policy::none())
+    });
+    client
         .inspect_err(|error| {
             tracing::warn!(
                 model = settings.name,

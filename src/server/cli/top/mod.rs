@@ -37,9 +37,9 @@ pub(super) struct TopArgs {
 
 /// Displays metrics until interrupted. Errors: `Unavailable` if the first scrape fails; later failures are shown on screen.
 pub(super) fn top(args: &TopArgs) -> Result<()> {
-    let client = args.server.http()?.timeout(TIMEOUT).build();
-    let client = client
-        .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;
+    let client = args
+        .server
+        .http_client(|builder| builder.timeout(TIMEOUT))?;
     let url = args.server.url().trim_end_matches("/metrics").to_owned();
     let clock = SystemClock::new();
     startup::runtime()?.block_on(async {

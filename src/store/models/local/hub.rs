@@ -242,16 +242,12 @@ impl Download<'_> {
     }
 
     async fn get(&self, route: &str) -> Result<reqwest::Response, Failure> {
-        crate::store::cloud::provide_tls();
         let timeout = Duration::from_millis(self.settings.request_timeout_ms);
-        let mut builder = reqwest::Client::builder()
-            .connect_timeout(timeout)
-            .read_timeout(timeout);
-        if self.settings.is_loopback() {
-            builder = builder.no_proxy();
-        }
+        let client = crate::store::cloud::http_client_for(self.settings.is_loopback(), |builder| {
+            builder.connect_timeout(timeout).read_timeout(timeout)
+        });
         let url = format!("{}/{route}", self.settings.base_url().trim_end_matches('/'));
-        let mut request = builder.build().map_err(connection_failure)?.get(url);
+        let mut request = client.map_err(|cause| outage(&cause))?.get(url);
         if let Some(key) = &self.settings.api_key {
             request = request.bearer_auth(key.expose());
         }
@@ -284,7 +280,10 @@ impl Download<'_> {
 
 /// Tenants see the error, so only the log has the cause.
 fn connection_failure(error: reqwest::Error) -> Failure {
-    let cause = Error::unavailable("no response").with_source(error.without_url());
+    outage(&Error::unavailable("no response").with_source(error.without_url()))
+}
+
+fn outage(cause: &Error) -> Failure {
     tracing::warn!(error = cause.chain(), "cannot reach the hub of a model");
     Failure::Outage(
         "it cannot be downloaded: without a network, put its files in a folder and set its `path`"

@@ -11,7 +11,7 @@ use self::config::ClientConfig;
 use super::error::bad_url;
 use super::object::{Clients, ObjectBucket};
 use super::{Bucket, Provider, StoreOptions, key};
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Opens the bucket at `scheme://rest`.
 pub(super) async fn open(
@@ -95,6 +95,30 @@ impl<'a> BucketUrl<'a> {
         };
         Arc::new(ObjectBucket::http(clients, self.root.clone(), url))
     }
+}
+
+/// Builds an HTTP client with the options of `configure`. Errors: `Internal`.
+pub fn http_client(
+    configure: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
+) -> Result<reqwest::Client> {
+    provide_tls();
+    configure(reqwest::Client::builder())
+        .build()
+        .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))
+}
+
+/// Like [`http_client`], for one address. A proxy of the environment cannot reach a loopback address, so none is used for one.
+pub fn http_client_for(
+    is_loopback: bool,
+    configure: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
+) -> Result<reqwest::Client> {
+    http_client(|builder| {
+        configure(if is_loopback {
+            builder.no_proxy()
+        } else {
+            builder
+        })
+    })
 }
 
 /// Installs ring as the TLS provider, unless one is already installed.
