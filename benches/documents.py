@@ -1,17 +1,17 @@
-"""The cost of document operations, estimates and the result cache: python3 benches/documents.py SERVER
+"""The cost of document operations, estimates and the result cache: benches/run documents
 
 One client sends requests over one connection to a server on a local directory. Printed: medians of interleaved rounds.
 """
 
-import http.client
 import json
 import random
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+
+from vectors.server import Client, Server
 
 ROWS, DIMS, OPERATIONS, QUERIES, ROUNDS = 20_000, 128, 1_000, 300, 7
 NS, QUERY = "/v1/namespaces/b", "/v2/namespaces/b/query"
@@ -59,14 +59,12 @@ def queries(path: str, count: int = QUERIES, **options: object) -> list[Request]
     return [("POST", path, {"rank_by": ["vector", "ANN", vector()]} | common) for _ in range(count)]
 
 
-def seconds(connection: http.client.HTTPConnection, requests: list[Request]) -> float:
+def seconds(client: Client, requests: list[Request]) -> float:
     encoded = [(method, path, json.dumps(body).encode()) for method, path, body in requests]
     began = time.perf_counter()
     for method, path, body in encoded:
-        connection.request(method, path, body)
-        response = connection.getresponse()
-        answer = response.read()
-        assert response.status == 200 and b'"errors":[{' not in answer, answer
+        answer = client.exchange(method, path, body)
+        assert b'"errors":[{' not in answer, answer
     return time.perf_counter() - began
 
 
@@ -83,12 +81,12 @@ GROUPS: list[dict[str, Callable[[], list[Request]]]] = [
 ]
 
 
-def measure(connection: http.client.HTTPConnection) -> None:
+def measure(client: Client) -> None:
     rows = [{"id": key} | row() for key in range(ROWS)]
-    seconds(connection, [("POST", "/v2/namespaces/b", {"upsert_rows": rows, "distance_metric": "cosine_distance"})])
-    seconds(connection, [("POST", f"{NS}/flush", {})])
+    seconds(client, [("POST", "/v2/namespaces/b", {"upsert_rows": rows, "distance_metric": "cosine_distance"})])
+    seconds(client, [("POST", f"{NS}/flush", {})])
     for group in GROUPS:
-        rounds = [{name: seconds(connection, make()) for name, make in group.items()} for _ in range(ROUNDS)]
+        rounds = [{name: seconds(client, make()) for name, make in group.items()} for _ in range(ROUNDS)]
         for name in group:
             ratio = statistics.median(times[name] / times[next(iter(group))] for times in rounds)
             print(f"{name:<22}{1e3 * statistics.median(times[name] for times in rounds):9.1f} ms {ratio:7.2f} x")
@@ -96,14 +94,8 @@ def measure(connection: http.client.HTTPConnection) -> None:
 
 def main() -> None:
     random.seed(1)
-    with tempfile.TemporaryDirectory() as bucket:
-        command = [sys.argv[1], "serve", "--listen", "127.0.0.1:0", "--storage-url", bucket, "--set", "log.level=warn"]
-        with subprocess.Popen(command, stdout=subprocess.PIPE) as server:
-            try:
-                assert server.stdout
-                measure(http.client.HTTPConnection("127.0.0.1", int(server.stdout.readline().rsplit(b":")[-1])))
-            finally:
-                server.terminate()
+    with tempfile.TemporaryDirectory() as bucket, Server(sys.argv[1], bucket, {"cache.result_size": "32MiB"}) as server:
+        measure(server.client)
 
 
 if __name__ == "__main__":

@@ -1,24 +1,24 @@
-"""The latency of a quiet tenant beside a noisy one: python3 benches/fairness.py SERVER [SECONDS]
+"""The latency of a quiet tenant beside a noisy one: benches/run fairness [SECONDS]
 
 The quiet tenant sends 200 vector queries a second to 20,000 documents. The noisy one has 200,000 documents and eight
 clients that never pause. Idle and loaded phases of a second alternate, so that both see the same machine. The noisy
 clients run at idle priority, as if on another machine. Linux only.
 """
 
-import contextlib
 import http.client
 import json
 import multiprocessing
 import os
 import random
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from multiprocessing.sharedctypes import Synchronized
 from multiprocessing.synchronize import Event
+
+from vectors.server import Server
 
 DIMS, CLIENTS, QUIET_ROWS, NOISY_ROWS, INTERVAL = 128, 8, 20_000, 200_000, 0.005
 Request = tuple[str, object]
@@ -66,18 +66,6 @@ def send(connection: http.client.HTTPConnection, path: str, body: bytes) -> int:
 
 def encoded(request: Request) -> tuple[str, bytes]:
     return request[0], json.dumps(request[1]).encode()
-
-
-@contextlib.contextmanager
-def serve(bucket: str, is_fair: bool) -> Iterator[int]:
-    settings = ["log.level=error", "cache.result_bytes=0", f"compute.fairness={json.dumps(is_fair)}"]
-    command = [sys.argv[1], "serve", "--listen", "127.0.0.1:0", "--storage-url", bucket]
-    with subprocess.Popen(command + [f"--set={one}" for one in settings], stdout=subprocess.PIPE) as process:
-        try:
-            assert process.stdout
-            yield int(process.stdout.readline().rsplit(b":")[-1])
-        finally:
-            process.terminate()
 
 
 def flood(port: int, load: str, is_on: Event, served: "Synchronized[int]") -> None:
@@ -137,14 +125,13 @@ def fill(port: int) -> None:
 def main() -> None:
     seconds = int(sys.argv[2]) if len(sys.argv) > 2 else 10
     with tempfile.TemporaryDirectory() as bucket:
-        with serve(bucket, is_fair=True) as port:
-            fill(port)
+        with Server(sys.argv[1], bucket) as server:
+            fill(server.port)
         for load in LOADS:
             for is_fair in (True, False):
-                with serve(bucket, is_fair) as port:
-                    print(
-                        f"{load:<14} fairness {'on ' if is_fair else 'off'}  {measure(port, load, seconds)}", flush=True
-                    )
+                with Server(sys.argv[1], bucket, {"compute.fairness": json.dumps(is_fair)}) as server:
+                    outcome = measure(server.port, load, seconds)
+                print(f"{load:<14} fairness {'on ' if is_fair else 'off'}  {outcome}", flush=True)
 
 
 if __name__ == "__main__":

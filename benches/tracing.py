@@ -1,4 +1,4 @@
-"""The cost of tracing in throughput: python3 benches/tracing.py SERVER [TRIALS]
+"""The cost of tracing in throughput: benches/run tracing [TRIALS]
 
 Servers answer the same strong vector queries over 16 connections, in short bursts in random order: one without
 tracing, a second without as a control, and others that sample. Each trial starts new processes.
@@ -13,11 +13,12 @@ import random
 import socket
 import statistics
 import struct
-import subprocess
 import sys
 import tempfile
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from vectors.server import Server
 
 RATIOS = {"off": None, "off, control": None, "1 % sampled": 0.01, "all sampled": 1.0}
 ROWS, DIMS, CONNECTIONS = 20_000, 128, 16
@@ -45,16 +46,12 @@ def vector(row: int) -> str:
     return base64.b64encode(struct.pack(f"<{DIMS}f", *(centre.random() + noise.random() for _ in range(DIMS)))).decode()
 
 
-class Server:
-    """A server process and connections to it."""
+class Bursts:
+    """The connections on which a server gets bursts of requests."""
 
-    def __init__(self, stack: contextlib.ExitStack, bucket: str, environment: dict[str, str]) -> None:
-        command = [sys.argv[1], "serve", "--listen", "127.0.0.1:0", "--storage-url", bucket, "--set", "log.level=warn"]
-        command += ["--set", "cache.result_bytes=0"]
-        self.process = stack.enter_context(subprocess.Popen(command, env=environment, stdout=subprocess.PIPE))
-        stack.callback(self.process.terminate)
-        assert self.process.stdout
-        address = ("127.0.0.1", int(self.process.stdout.readline().rsplit(b":")[-1]))
+    def __init__(self, stack: contextlib.ExitStack, bucket: str, variables: dict[str, str]) -> None:
+        self.server = stack.enter_context(Server(sys.argv[1], bucket, variables=variables))
+        address = ("127.0.0.1", self.server.port)
         self.connections = [stack.enter_context(socket.create_connection(address)) for _ in range(CONNECTIONS)]
 
     def ask(self, requests: list[bytes], rounds: int = 1) -> float:
@@ -68,10 +65,6 @@ class Server:
                 assert answer.startswith(b"HTTP/1.1 200") and answer.endswith(b"}"), answer
         return time.perf_counter() - began
 
-    def cpu_seconds(self) -> float:
-        # The clock that clock_getcpuclockid(3) names: all threads, the exporter's included.
-        return time.clock_gettime(~self.process.pid << 3 | 2)
-
 
 def trial(bucket: str, collector: str, names: list[str]) -> dict[str, tuple[float, float]]:
     """Returns the wall time and the CPU time of each server for the same queries."""
@@ -82,7 +75,7 @@ def trial(bucket: str, collector: str, names: list[str]) -> dict[str, tuple[floa
     tracing = {"OTEL_EXPORTER_OTLP_ENDPOINT": collector, "OTEL_TRACES_SAMPLER": "parentbased_traceidratio"}
     with contextlib.ExitStack() as stack:
         servers = {
-            name: Server(
+            name: Bursts(
                 stack, bucket, tracing | {"OTEL_TRACES_SAMPLER_ARG": str(RATIOS[name])} if RATIOS[name] else {}
             )
             for name in random.sample(names, len(names))
@@ -92,11 +85,11 @@ def trial(bucket: str, collector: str, names: list[str]) -> dict[str, tuple[floa
         for server in [*servers.values()] * 2:
             server.ask(sampled, 10)
             server.ask(queries, 150)
-        wall, cpu = dict.fromkeys(names, 0.0), {name: server.cpu_seconds() for name, server in servers.items()}
+        wall, cpu = dict.fromkeys(names, 0.0), {name: bursts.server.cpu_seconds() for name, bursts in servers.items()}
         for _ in range(BURSTS):
             for name in random.sample(names, len(names)):
                 wall[name] += servers[name].ask(queries, ROUNDS)
-        return {name: (wall[name], server.cpu_seconds() - cpu[name]) for name, server in servers.items()}
+        return {name: (wall[name], bursts.server.cpu_seconds() - cpu[name]) for name, bursts in servers.items()}
 
 
 def change(ratios: list[float]) -> str:
@@ -108,7 +101,7 @@ def main() -> None:
         # A thread would take the interpreter's lock from the client.
         multiprocessing.get_context("fork").Process(target=sink.serve_forever, daemon=True).start()
         with contextlib.ExitStack() as stack:
-            server, rows = Server(stack, bucket, {}), [{"id": row, "vector": vector(row)} for row in range(ROWS)]
+            server, rows = Bursts(stack, bucket, {}), [{"id": row, "vector": vector(row)} for row in range(ROWS)]
             server.ask([request("/v2/namespaces/b", {"upsert_rows": rows, "distance_metric": "euclidean_squared"})])
             server.ask([request("/v1/namespaces/b/flush", {})])
         # Sampling everything is timed apart: its exports would disturb the bursts of the others.

@@ -108,14 +108,19 @@ class Server:
     """Elacsym on a store, which is a folder or a URL."""
 
     def __init__(
-        self, binary: str, store: str | Path, settings: Mapping[str, str] | None = None, port: int = 0
+        self,
+        binary: str,
+        store: str | Path,
+        settings: Mapping[str, str] | None = None,
+        port: int = 0,
+        variables: Mapping[str, str] | None = None,
     ) -> None:
         url = str(store) if "://" in str(store) else f"file://{store}"
         self.url = url
         self.settings = settings
         command = [binary, "serve", "--listen", f"127.0.0.1:{port}", "--storage-url", url]
         command += [f"--set={key}={value}" for key, value in {**SETTINGS, **(settings or {})}.items()]
-        environment = os.environ | dict.fromkeys(("NO_PROXY", "no_proxy"), "127.0.0.1")
+        environment = os.environ | dict.fromkeys(("NO_PROXY", "no_proxy"), "127.0.0.1") | dict(variables or {})
         self.process = subprocess.Popen(command, env=environment, stdout=subprocess.PIPE)
         assert self.process.stdout
         if not (line := self.process.stdout.readline()):
