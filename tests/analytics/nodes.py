@@ -1,17 +1,14 @@
 """A store, a server on it, and the commands that work on either."""
 
-import copy
-import hashlib
 import json
 import subprocess
 import urllib.error
 import urllib.request
 
-from processes import BINARY, OPENER, Server
+from processes import BINARY, OPENER, OPERATOR_KEY, WITH_KEYS, Server
 from pyarrow.fs import FileSelector, LocalFileSystem
 
 KEY, SECRET, REGION = "analytics-key", "analytics-secret", "us-east-1"
-OPERATOR_KEY = "operator-key"
 TABLES = "/iceberg/v1/namespaces/default/tables"
 NO_HISTORY = ("--set=retention.history=0s", "--set=flush.keep_blocks=0")
 
@@ -51,20 +48,10 @@ class Store:
 
 class Node(Server):
     def __init__(self, processes, store, *flags):
-        digest = hashlib.sha256(OPERATOR_KEY.encode()).hexdigest()
-        settings = [f"auth.key_digests=root:{digest}", "compaction.enabled=false", "gc.enabled=false"]
-        command = [BINARY, "serve", "--listen=127.0.0.1:0", *(f"--set={setting}" for setting in settings), *flags]
+        settings = [WITH_KEYS, "--set=compaction.enabled=false", "--set=gc.enabled=false"]
+        command = [BINARY, "serve", "--listen=127.0.0.1:0", *settings, *flags]
         super().__init__(processes.start(command, store.settings), OPERATOR_KEY)
         self.store, self.folder, self.settings = store, processes.folder, flags
-
-    def with_key(self, key):
-        other = copy.copy(self)
-        other.key = key
-        return other
-
-    def with_new_key(self, name, role="read", namespaces="*", **more):
-        key = self.post("/v1/admin/keys", dict(name=name, role=role, namespaces=namespaces, **more))
-        return self.with_key(key["key"])
 
     def call(self, method, path, body=None, status=200, headers=None):
         """Returns the JSON of a response, and keeps its headers and text in `last_response`."""

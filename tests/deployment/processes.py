@@ -1,8 +1,11 @@
 """Processes on loopback that end with a test, and a client for the server."""
 
+import copy
+import hashlib
 import itertools
 import json
 import os
+import re
 import socket
 import subprocess
 import time
@@ -17,6 +20,8 @@ BINARY = os.environ["ELACSYM_BIN"]
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 # MinIO and its client would otherwise look for updates.
 OFFLINE = {"MINIO_UPDATE": "off", "MC_UPDATE": "off"}
+OPERATOR_KEY = "operator-key"
+WITH_KEYS = f"--set=auth.key_digests=root:{hashlib.sha256(OPERATOR_KEY.encode()).hexdigest()}"
 
 
 def free_address():
@@ -104,6 +109,21 @@ class Server:
     def log(self):
         return self.process.log.read_text()
 
+    def find_port(self, listener):
+        """`listener` is a pattern for the words before "on ADDRESS" in the server's output."""
+        return int(eventually(lambda: re.search(rf"{listener} on \S+:(\d+)\n", self.log()))[1])
+
+    def with_key(self, key):
+        other = copy.copy(self)
+        other.key = key
+        return other
+
+    def new_key(self, name, role="read", namespaces="*", **more):
+        return self.post("/v1/admin/keys", dict(name=name, role=role, namespaces=namespaces, **more))["key"]
+
+    def with_new_key(self, *arguments, **options):
+        return self.with_key(self.new_key(*arguments, **options))
+
     def post(self, path, body, status=200, **headers):
         found, text = http(self.url + path, body, {"authorization": f"Bearer {self.key}"} | headers)
         assert found == status, text
@@ -143,6 +163,10 @@ class Server:
     def metrics(self):
         lines = [line.rsplit(" ", 1) for line in http(f"{self.url}/metrics")[1].splitlines() if line[0] != "#"]
         return {series: float(value) for series, value in lines}
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
 
     def stop(self):
         self.process.terminate()

@@ -54,14 +54,12 @@ class Node:
         flags += [f"--set={key}={value}" for key, value in settings.items()]
         self.timeout_seconds = timeout_seconds
         self.process = self.processes.start([*CAPPED, *PINNED, BINARY, "serve", *flags])
-        self.url = Server(self.process).url
-        self.port = self.find_port("listening")
-        self.grpc_port = self.find_port("(?<!'s )gRPC")
-        self.qdrant_port = self.find_port("Qdrant's REST")
-        self.qdrant_grpc_port = self.find_port("Qdrant's gRPC")
-
-    def find_port(self, name):
-        return int(eventually(lambda: re.search(rf"{name} on \S+:(\d+)\n", self.process.log.read_text()))[1])
+        server = Server(self.process)
+        self.url = server.url
+        self.port = server.find_port("listening")
+        self.grpc_port = server.find_port("(?<!'s )gRPC")
+        self.qdrant_port = server.find_port("Qdrant's REST")
+        self.qdrant_grpc_port = server.find_port("Qdrant's gRPC")
 
     def prepare(self, protocol, route, body, namespace):
         """Sends a request that must succeed. On busy cores it may time out, and have its effect all the same."""

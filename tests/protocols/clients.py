@@ -1,8 +1,6 @@
 """A server, and its calls over HTTP, gRPC and MCP."""
 
 import contextlib
-import copy
-import hashlib
 import json
 import re
 import urllib.error
@@ -13,12 +11,10 @@ import grpc
 import pytest
 from elacsym.v1 import admin_pb2, search_pb2
 from google.protobuf.message_factory import GetMessageClass
-from processes import BINARY, OPENER, Server, eventually
+from processes import BINARY, OPENER, OPERATOR_KEY, Server, eventually
 from vecstore import vecstore_pb2
 
 ROOT = Path(__file__).parents[2]
-OPERATOR_KEY = "operator-key"
-WITH_KEYS = f"--set=auth.key_digests=root:{hashlib.sha256(OPERATOR_KEY.encode()).hexdigest()}"
 SERVICES = {
     "": search_pb2.DESCRIPTOR.services_by_name["SearchService"],
     "Admin.": admin_pb2.DESCRIPTOR.services_by_name["AdminService"],
@@ -41,16 +37,6 @@ class Node(Server):
         super().__init__(processes.start(command, environment), OPERATOR_KEY)
         self.address = grpc_address(self.process)
         self.channel = grpc.insecure_channel(self.address)
-
-    def with_key(self, key):
-        other = copy.copy(self)
-        other.key = key
-        return other
-
-    def with_new_key(self, name, role, namespaces="*", **more):
-        return self.with_key(
-            self.post("/v1/admin/keys", dict(name=name, role=role, namespaces=namespaces, **more))["key"]
-        )
 
     def http(self, method, path, body=None, **headers):
         """Returns the status and the text of a response."""

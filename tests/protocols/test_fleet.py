@@ -12,10 +12,10 @@ from random import Random
 from urllib.parse import urlsplit
 
 import pytest
-from clients import WITH_KEYS, Node
+from clients import Node
 from collector import Collector
 from fleet import workload
-from processes import eventually
+from processes import WITH_KEYS, eventually
 
 BOOKS = "/v2/namespaces/books"
 ADMIN = "/v1/namespaces/books"

@@ -6,7 +6,7 @@ import threading
 
 import grpc
 import pytest
-from clients import BY_ID, WITH_KEYS, Node, document, fails, row_json
+from clients import BY_ID, Node, document, fails, row_json
 from collector import Collector
 from elacsym.v1.query_pb2 import Change
 from google.protobuf.json_format import MessageToDict
@@ -14,7 +14,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_health.v1.health_pb2_grpc import HealthStub
 from grpc_status import rpc_status
-from processes import eventually
+from processes import WITH_KEYS, eventually
 
 BOOKS = {"namespace": "books"}
 

@@ -6,10 +6,10 @@ import json
 
 import httpx2
 import pytest
-from clients import WITH_KEYS, Node
+from clients import Node
 from mcp import Client, StdioServerParameters
 from mcp.client.streamable_http import streamable_http_client
-from processes import BINARY, Processes
+from processes import BINARY, WITH_KEYS, Processes
 
 READING_TOOLS = ["list_namespaces", "describe_namespace", "search", "get_documents", "aggregate"]
 LIST_TOOLS = {"jsonrpc": "2.0", "id": 1, "method": "tools/list"}

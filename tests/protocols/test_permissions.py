@@ -4,7 +4,8 @@ import json
 
 import grpc
 import pytest
-from clients import BY_ID, METHODS, WITH_KEYS, Node, document
+from clients import BY_ID, METHODS, Node, document
+from processes import WITH_KEYS
 
 # Text that only hidden documents and attributes contain.
 HIDDEN = "classified"

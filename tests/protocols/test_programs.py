@@ -6,10 +6,10 @@ import urllib.request
 
 import grpc
 import pytest
-from clients import BY_ID, ROOT, WITH_KEYS, Node, document, fails, grpc_address, manual_block
+from clients import BY_ID, ROOT, Node, document, fails, grpc_address, manual_block
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_health.v1.health_pb2_grpc import HealthStub
-from processes import BINARY, Server, eventually, free_address
+from processes import BINARY, WITH_KEYS, Server, eventually, free_address
 
 DEFAULT_ADDRESS = "127.0.0.1:50051"
 

@@ -1,25 +1,19 @@
 """A server with both of Qdrant's listeners."""
 
-import hashlib
 import json
-import re
 from http.client import HTTPConnection
 
-from processes import BINARY, Server, eventually
+from processes import BINARY, OPERATOR_KEY, Server
 from qdrant_client import QdrantClient
 
-OPERATOR_KEY = "operator-key"
-WITH_KEYS = f"--set=auth.key_digests=root:{hashlib.sha256(OPERATOR_KEY.encode()).hexdigest()}"
 LISTENERS = ["--set=qdrant.listen=127.0.0.1:0", "--set=qdrant.grpc_listen=127.0.0.1:0"]
 
 
 class Node(Server):
     def __init__(self, processes, *flags):
         super().__init__(processes.start([BINARY, "serve", "--listen=127.0.0.1:0", *LISTENERS, *flags]), OPERATOR_KEY)
-        self.port, self.grpc_port = (
-            int(eventually(lambda name=name: re.search(rf"Qdrant's {name} on \S+:(\d+)\n", self.log()))[1])
-            for name in ("REST", "gRPC")
-        )
+        self.port = self.find_port("Qdrant's REST")
+        self.grpc_port = self.find_port("Qdrant's gRPC")
 
     def client(self, is_grpc, key=None):
         return QdrantClient(
@@ -49,10 +43,3 @@ class Node(Server):
         status, reply = self.send(method, f"/collections/books{path}", body)
         assert status == 200, (reply, body)
         return reply["result"]
-
-    def new_key(self, name, role, namespaces="*", **more):
-        return self.post("/v1/admin/keys", dict(name=name, role=role, namespaces=namespaces, **more))["key"]
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()

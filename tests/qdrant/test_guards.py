@@ -5,7 +5,8 @@ import random
 
 import grpc
 import pytest
-from node import OPERATOR_KEY, WITH_KEYS, Node
+from node import Node
+from processes import OPERATOR_KEY, WITH_KEYS
 from qdrant_client import grpc as pb
 from qdrant_client import models as m
 from qdrant_client.http.exceptions import UnexpectedResponse

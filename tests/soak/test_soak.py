@@ -4,11 +4,12 @@ import os
 import time
 
 from bucket import Census
-from client import Client
 from fleet import ALARMS, CACHES, SPED_UP, WORK, describe, serve, totals
 from load import N_QUIET_NAMESPACES, Load
 from processes import BINARY, eventually
 from samples import Samples, p99_ms, process_figures
+
+from client import Client
 
 SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "1200"))
 # A deleted namespace keeps its log for an hour, and a few records for good. Every collection visits the namespace

@@ -7,10 +7,11 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from client import Client
 from fleet import ALARMS, SPED_UP, WORK, describe, serve, totals
 from load import Load
 from processes import BINARY
+
+from client import Client
 
 OLDER_SETTINGS = SPED_UP | {"flush.age": "4s", "gc.interval": "5s"}
 # The newest level that the older build knows. It stays pinned, since the way back ends when the pin is removed.
