@@ -99,7 +99,8 @@ impl Namespace {
     pub async fn model_input<T: DeserializeOwned>(&self, model: &str) -> Result<T> {
         self.ask(
             self.v1(Method::GET, "/model-input")
-                .parameter("model", model),
+                .parameter("model", model)
+                .long(),
         )
         .await
     }
@@ -117,7 +118,7 @@ impl Namespace {
     /// Commits a write that is JSON text already.
     pub async fn write_text(&self, write: String) -> Result<WriteReply> {
         self.client
-            .call(self.v2(Method::POST, ""), write.into())
+            .call(self.v2(Method::POST, "").long(), write.into())
             .await
     }
 
@@ -270,7 +271,7 @@ impl Namespace {
 
     /// Makes a call whose work may outlast the request, and returns the result of that work.
     async fn run_operation(&self, request: Request, body: Bytes) -> Result<Value> {
-        let mut reply: Value = self.client.call(request, body).await?;
+        let mut reply: Value = self.client.call(request.long(), body).await?;
         let Some(token) = reply["token"].as_str() else {
             return Ok(reply);
         };

@@ -27,6 +27,8 @@ pub struct Request {
     pub parameters: Vec<(String, String)>,
     /// The headers, without the key.
     pub headers: Vec<(&'static str, String)>,
+    /// Whether the work may take minutes, as a backup or the download of a model does.
+    pub may_take_long: bool,
 }
 
 /// The body of a request.
@@ -53,6 +55,14 @@ impl Request {
             path: path.into(),
             parameters: Vec::new(),
             headers: Vec::new(),
+            may_take_long: false,
+        }
+    }
+
+    pub(crate) fn long(self) -> Self {
+        Self {
+            may_take_long: true,
+            ..self
         }
     }
 

@@ -218,7 +218,7 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
     };
     let handover = settings::hand_over(follower, &replicas, &session.replica);
     patiently(follower, &mut session.source.database, handover).await?;
-    replicas.serve(&session.replica.name()).await?;
+    replicas.serve(session.replica.name()).await?;
     Box::pin(session.stream(&mut replicas)).await
 }
 

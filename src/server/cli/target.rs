@@ -12,6 +12,7 @@ use crate::config::{self, Settings};
 use crate::error::{Error, Result};
 use crate::http::local::RouterTransport;
 use crate::store;
+use crate::types::limits::REQUEST_BODY_BYTES_MAX;
 
 /// Address of a server.
 #[derive(Debug, Clone, Args)]
@@ -173,5 +174,7 @@ async fn open_bucket(target: &TargetArgs) -> Result<Option<EmbeddedService>> {
         return Ok(None);
     };
     config::add_default_model(&mut settings);
+    // A lower limit protects a server from its clients, and a command has none.
+    settings.server.max_body_bytes = REQUEST_BODY_BYTES_MAX as u64;
     EmbeddedService::open_briefly(settings).await.map(Some)
 }

@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 
 use axum::extract::{FromRequestParts, Path};
-use axum::http::HeaderMap;
 use axum::http::request::Parts;
+use axum::http::{Extensions, HeaderMap};
 use elacsym_api::wire::idempotency::check_key;
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::{Action, Caller, Operator, Owner, Service, Tenant};
@@ -45,13 +45,20 @@ impl FromRequestParts<AppState> for Parameters {
 }
 
 /// The extension of a request that a command makes within its own process.
-///
-/// No other client shares that service, and no work may outlast the command. So only a query has a timeout, and a reply waits for
-/// its operation: a write may have to download a model, and a backup may take hours.
 #[derive(Debug, Clone)]
 pub(super) struct CommandCall {
     /// The parameters, which for a wide table exceed the 64 KiB of a URI.
     pub(super) parameters: Parameters,
+    /// Whether the request has no timeout. Unlike a server, a command could not go on with the work after its reply.
+    pub(super) may_take_long: bool,
+}
+
+impl CommandCall {
+    pub(super) fn may_take_long(extensions: &Extensions) -> bool {
+        extensions
+            .get::<Self>()
+            .is_some_and(|call| call.may_take_long)
+    }
 }
 
 /// A name that a handler learns, shared with the outer layer so that it is logged even if the handler is cancelled.

@@ -66,7 +66,10 @@ impl Transport for RouterTransport {
         let mut builder = Request::builder()
             .method(request.method.clone())
             .uri(&request.path)
-            .extension(CommandCall { parameters });
+            .extension(CommandCall {
+                parameters,
+                may_take_long: request.may_take_long,
+            });
         for (name, value) in &request.headers {
             builder = builder.header(*name, value);
         }

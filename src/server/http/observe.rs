@@ -53,7 +53,7 @@ pub(crate) struct Observation<'a> {
     route: &'static str,
     permission: Permission,
     kind: RouteKind,
-    is_from_command: bool,
+    has_timeout: bool,
     pub(crate) namespace: LogLabel,
     /// The name of the caller's key, never the key itself.
     pub(crate) caller: LogLabel,
@@ -79,7 +79,9 @@ impl<'a> Observation<'a> {
             route,
             permission,
             kind,
-            is_from_command: request.extensions().get::<CommandCall>().is_some(),
+            // A bulk load lasts as long as its body, which has its own idle timeout.
+            has_timeout: kind != RouteKind::Load
+                && !CommandCall::may_take_long(request.extensions()),
             namespace: LogLabel::default(),
             caller: LogLabel::default(),
             times: service.new_request_times(),
@@ -102,11 +104,10 @@ impl<'a> Observation<'a> {
     }
 
     pub(crate) fn time_limit_ms(&self) -> u64 {
-        match self.kind {
-            // A bulk load lasts as long as its body, which has its own idle timeout.
-            RouteKind::Load => u64::MAX,
-            kind if self.is_from_command && kind != RouteKind::Query => u64::MAX,
-            _ => self.service.settings().request_timeout_ms,
+        if self.has_timeout {
+            self.service.settings().request_timeout_ms
+        } else {
+            u64::MAX
         }
     }
 

@@ -41,7 +41,7 @@ impl FromRequestParts<AppState> for Preferences {
         state: &AppState,
     ) -> Result<Self, Self::Rejection> {
         let mut preferences = Self::new(state, &parts.headers);
-        if parts.extensions.get::<CommandCall>().is_some() {
+        if CommandCall::may_take_long(&parts.extensions) {
             preferences.wait_ms = u64::MAX;
         }
         Ok(preferences)

@@ -92,7 +92,9 @@ impl Observer for Printer {
                 "`{name}` has {n_documents} documents: {n_replaced} of the rows were replaced by later ones with the same id"
             ),
             Event::PassEnded(name, summary) => println!("{}", self.summary_line(name, summary)),
-            Event::PassFailed(error) => self.print_note(&error.chain()),
+            Event::PassFailed(error) => {
+                eprintln!("elacsym: {}", flag_names::in_message(&error.chain()))
+            }
             Event::CollectionPreviewed(preview) => println!("{preview}"),
             Event::CollectionCopied(copy) => self.print_copy(copy),
         }
