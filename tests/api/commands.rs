@@ -12,6 +12,7 @@ mod folders;
 mod lines;
 mod locations;
 mod options;
+mod own_router;
 mod relevance;
 mod round_trips;
 #[cfg(feature = "documents")]
