@@ -20,6 +20,8 @@ from . import workload
 from .cluster import Cluster, remote_store
 
 ALONE = {"fleet.enabled": "false"}
+# A merge amid the queries would leave a segment that only its writer has cached.
+NO_MERGES = {"compaction.enabled": "false"}
 CLIENTS = 8
 SEGMENTS = 10
 SEGMENT_ROWS = 3_000
@@ -119,9 +121,9 @@ def compare_caches(binary: str, folder: Path, bucket: str | None, share: float) 
         small_bytes = int(share * (segments["document_bytes"] + segments["index_bytes"]))
         with (
             remote_store(bucket or scratch) as remote,
-            Cluster(binary, remote, 3, {"cache.memory": f"{small_bytes}B"}) as three,
-            Cluster(binary, remote, 1, ALONE | {"cache.memory": f"{3 * small_bytes}B"}) as large,
-            Cluster(binary, remote, 1, ALONE | {"cache.memory": f"{small_bytes}B"}) as small,
+            Cluster(binary, remote, 3, NO_MERGES | {"cache.memory": f"{small_bytes}B"}) as three,
+            Cluster(binary, remote, 1, ALONE | NO_MERGES | {"cache.memory": f"{3 * small_bytes}B"}) as large,
+            Cluster(binary, remote, 1, ALONE | NO_MERGES | {"cache.memory": f"{small_bytes}B"}) as small,
         ):
             three.wait_until_connected()
             post(Client(three.ports[0]), f"{ADMIN}/flush", {})
