@@ -164,6 +164,7 @@ fn cases() -> Vec<Case> {
         caller!(Admin, ReadOnly, put_alias(AliasChange { name: name("acme"), namespace: name("acme"), if_namespace: None })),
         caller!(Admin, Nothing, delete_alias(&name("acme"))),
         tenant!(Restricted, Suspension, query(&mut all_rows().request), debug),
+        tenant!(Restricted, Suspension, query_in_place(&mut all_rows().request), debug),
         tenant!(Restricted, Suspension, run_query(&mut all_rows()), debug),
         tenant!(Reader, Suspension, run_query(&mut QueryBody { disable_cache: true, ..all_rows() })),
         tenant!(Restricted, Suspension, explain(all_rows().request), debug),
@@ -379,7 +380,7 @@ fn access_matrix_covers_every_service_operation() {
         }
     }
     // These reach no data, or only lead to the others.
-    let exempt_methods = "admit author caller charge_response check_any_namespace encode_response encode_result enter including_erased name operator owner parse payload rate receive renew service share_operation";
+    let exempt_methods = "admit author caller charge_response check_any_namespace check_batch_size compute encode_response encode_result enter including_erased max_results meter name operator owner parse payload raise_request_count rate receive renew service share_operation";
     let cases = cases();
     let covered_operations = cases
         .iter()
