@@ -1,21 +1,19 @@
 //! The build of a tree, in steps whose tasks any indexer or worker can run.
 //!
-//! Owns: the order of the steps (`begin.rs`, `steps.rs`), the tasks (`tasks.rs`, `fill.rs`), who runs them (`mod.rs`). Must not know:
+//! Owns: the order of the steps (`begin.rs`, `steps.rs`), the tasks (`tasks.rs`, `fill.rs`), who runs them (`dispatch.rs`). Must not know:
 //! the log. Each round is two steps: tasks over segments leave records in the bucket, and tasks over partitions consume them. All
 //! files lie under one claim, and only the holder of that claim commits. So a task that fails is simply run again.
 
 mod begin;
+mod dispatch;
 mod fill;
 mod steps;
 mod tasks;
 mod working_files;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::FutureExt;
-use futures::future::{join_all, try_join};
-
+use self::dispatch::dispatch;
 use super::files::WrittenIndex;
 use super::members::Member;
 use crate::boxed;
@@ -24,7 +22,6 @@ use crate::fleet::messages::{PeerRequest, PeerResponse};
 use crate::lsm::tree_build::{BuildInput, TaskOutput, TreeTask};
 use crate::namespace::Namespace;
 use crate::peers::Peer;
-use crate::types::lock::Mutex;
 
 pub(super) use self::begin::begin;
 pub(super) use self::steps::{Next, advance};
@@ -56,11 +53,11 @@ pub(crate) async fn run_task_for_peer(
     task: &TreeTask,
 ) -> Result<TaskOutput> {
     let shared = &namespace.shared;
-    let permit = shared.job_permits.vector_index_builds.try_acquire().ok();
-    let _permit = permit
-        .filter(|_| shared.options.compaction.enabled)
-        .ok_or_else(|| Error::unavailable("this server takes no build now"))?;
-    // It must know the claim.
+    let permit = shared.job_permits.vector_index_builds.try_acquire();
+    if permit.is_err() || !shared.options.compaction.enabled {
+        return Err(Error::unavailable("this server takes no build now"));
+    }
+    // The task checks its claim against this server's view.
     namespace.live_view().await?;
     tokio::select! {
         biased;
@@ -69,69 +66,17 @@ pub(crate) async fn run_task_for_peer(
     }
 }
 
-/// The tasks of one step.
-struct Step<'a> {
-    namespace: &'a Namespace,
-    tasks: &'a [TreeTask],
-    /// The positions of those that nobody runs, the next one last.
-    waiting: Mutex<Vec<usize>>,
-    outputs: Mutex<BTreeMap<usize, TaskOutput>>,
-}
-
-/// Runs tasks here and on other indexers, each of which takes the next when it is free. Returns their outputs in order.
+/// Runs tasks here and on the other indexers. Returns their outputs in order.
 async fn run_step(namespace: &Namespace, tasks: &[TreeTask]) -> Result<Vec<TaskOutput>> {
-    let step = Step {
-        namespace,
-        tasks,
-        waiting: Mutex::new((0..tasks.len()).rev().collect()),
-        outputs: Mutex::default(),
+    let indexers = namespace.shared.fleet.get().map(|fleet| fleet.indexers());
+    let run_here = |position: usize| run_task(namespace, &tasks[position]);
+    let run_on = |peer: Arc<Peer>, position: usize| async move {
+        let task = Box::new(tasks[position].clone());
+        let request = PeerRequest::Build(namespace.name.clone(), namespace.id(), task);
+        match peer.call(&request).await {
+            PeerResponse::Built(output) => Some(output),
+            _ => None,
+        }
     };
-    let helpers = namespace
-        .shared
-        .fleet
-        .get()
-        .map(|fleet| fleet.indexers())
-        .unwrap_or_default();
-    let mut remote_runs = Vec::new();
-    for peer in &helpers {
-        remote_runs.push(step.run_on(peer));
-    }
-    try_join(step.run_here(), join_all(remote_runs).map(Ok)).await?;
-    // Those that an indexer has given back last.
-    step.run_here().await?;
-    Ok(std::mem::take(&mut *step.outputs.lock())
-        .into_values()
-        .collect())
-}
-
-impl Step<'_> {
-    fn take(&self) -> Option<usize> {
-        self.waiting.lock().pop()
-    }
-
-    async fn run_here(&self) -> Result<()> {
-        while let Some(position) = self.take() {
-            let output = run_task(self.namespace, &self.tasks[position]).await?;
-            self.outputs.lock().insert(position, output);
-        }
-        Ok(())
-    }
-
-    /// Ends at the first task that the indexer does not finish.
-    async fn run_on(&self, peer: &Peer) {
-        while let Some(position) = self.take() {
-            let task = Box::new(self.tasks[position].clone());
-            match peer
-                .call(&PeerRequest::Build(
-                    self.namespace.name.clone(),
-                    self.namespace.id(),
-                    task,
-                ))
-                .await
-            {
-                PeerResponse::Built(output) => drop(self.outputs.lock().insert(position, output)),
-                _ => return self.waiting.lock().push(position),
-            }
-        }
-    }
+    dispatch(tasks.len(), run_here, indexers.unwrap_or_default(), run_on).await
 }
