@@ -47,5 +47,5 @@ pub use overlay::{PatchedAttribute, overlay};
 pub use size::{logical_bytes, memory_bytes, padded_bytes, row_bytes};
 pub use sparse::SparseColumn;
 pub use sum::RowSum;
-pub use synthetic::{number_column, of_ids, with_numbers, with_seqs};
+pub use synthetic::{ComputedColumn, of_ids, with_numbers, with_seqs};
 pub use vectors::VectorColumn;

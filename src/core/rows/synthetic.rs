@@ -10,9 +10,28 @@ use super::layout;
 use crate::error::{Error, Result};
 use crate::types::{AttrId, DocId, IdKind, NamespaceSchema};
 
-/// The id of the `at`-th computed column, from a range that real attributes never reach.
-pub fn number_column(at: usize) -> AttrId {
-    AttrId(u32::MAX - at as u32)
+/// A column of numbers that a query computes for each row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ComputedColumn {
+    /// The tier that a search box gives the row.
+    Tier,
+    /// The score or the similarity by which a search has found the row.
+    Relevance,
+    /// The score of the text clause at this position.
+    TextScore(usize),
+}
+
+impl ComputedColumn {
+    /// The column's id, from a range that real attributes never reach. Ids ascend in the order in which columns are appended.
+    pub fn id(self) -> AttrId {
+        const FIRST_ID: u32 = 3 << 30;
+        let position = match self {
+            Self::Relevance => 0,
+            Self::Tier => 1,
+            Self::TextScore(clause) => 2 + clause as u32,
+        };
+        AttrId(FIRST_ID + position)
+    }
 }
 
 /// Appends numeric columns. Errors: `Internal` if a length differs from the row count.

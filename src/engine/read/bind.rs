@@ -336,7 +336,7 @@ pub(super) async fn bind_rows(
         _ => Err(Error::internal("the subquery asks for no rows")),
     };
     let n_bytes = if is_cheap { 0 } else { u64::MAX };
-    source.compute.run_sized(n_bytes, bind).await?
+    source.context.compute.run_sized(n_bytes, bind).await?
 }
 
 /// Like [`bind_off_loop`], on the calling thread.

@@ -1,26 +1,23 @@
 //! Executes the bound subqueries of a request, each with its search box, facets and explanations, and fuses their results.
 
-use std::sync::Arc;
-
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use tokio::sync::SetOnce;
 
-use super::bind::{BoundSubquery, PreparedSubquery};
+use super::bind::PreparedSubquery;
 use super::output::{ScanStats, SubqueryOutput};
-use super::recall::sample::sample_recall;
 use super::shards::root;
 use super::source::Source;
-use super::{explain, ranking, recall, search_box};
+use super::subquery::RankedSubquery;
+use super::{ranking, search_box};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::namespace::Namespace;
+use crate::query;
 use crate::query::facets;
 use crate::query::fuse::WordMatch;
 use crate::query::reply::{FacetCounts, Row, SearchReport, SubqueryResult};
-use crate::query::request::{Facet, Fuse, Query, QueryRequest, SearchQuery, Subquery};
+use crate::query::request::{Facet, Fuse, QueryRequest, SearchQuery, Subquery};
 use crate::query::stage::RankingStage;
-use crate::query::{self, late_interaction};
 use crate::telemetry::Span;
 use crate::types::limits::{FURTHER_RESULT_BYTES_MAX, QUERY_LIMIT_MAX};
 
@@ -138,6 +135,7 @@ async fn fuse_lists(
         (fuse.offset, fuse.limit) = (0, QUERY_LIMIT_MAX);
     }
     let rows = source
+        .context
         .compute
         .run(move || query::fuse::fuse(lists, &fuse, words));
     match stage {
@@ -163,7 +161,7 @@ async fn run_prepared(
             ))
             .await
         }
-        _ => Ok(run_explained(namespace, source, at, &prepared)
+        _ => Ok(run_subquery(namespace, source, at, &prepared)
             .await?
             .map(|result| (result, SearchReport::default()))),
     }
@@ -177,29 +175,24 @@ async fn run_search<'a>(
 ) -> Result<ReportedOutput> {
     let prepared = search_box::bind_with_spellings(source, subquery, prepared);
     let (mut prepared, lookups) = Span::child("spell").scope(prepared).await?;
-    let (facets, ideal_score) = (search.facets.as_deref(), lookups.ideal_score);
-    let has_full_match = Arc::new(SetOnce::new());
+    let facets = search.facets.as_deref();
+    let ideal_score = lookups.ideal_score;
     let as_typed = async {
-        let source = Box::new(Source {
-            has_full_match: Some(Arc::clone(&has_full_match)),
-            ..source.clone()
-        });
-        let (output, counts) = run_with_facets(namespace, &source, at, &prepared, facets).await?;
-        // Not every plan ranks by tiers.
-        let _ = has_full_match.set(output.stats.n_full_matches > 0);
-        Ok((output, counts))
-    };
-    // Beside the fetch of the rows, since it seldom changes them.
-    let correct = async {
-        if *has_full_match.wait().await {
-            return Ok(None);
+        let ranked = RankedSubquery::rank(namespace, source, at, &prepared).await?;
+        if ranked.has_full_match() {
+            return Ok((ranked.fetch().await?, None));
         }
-        search_box::bind_with_rare_word_corrected(source, subquery, &prepared, lookups).await
+        // Beside the fetch of the rows, since a correction seldom changes them.
+        let correction =
+            search_box::bind_with_rare_word_corrected(source, subquery, &prepared, lookups);
+        future::try_join(ranked.fetch(), correction).await
     };
-    let ((mut output, mut counts), corrected) = future::try_join(as_typed, correct).await?;
+    let ((mut output, corrected), mut counts) =
+        future::try_join(as_typed, count_facets(source, facets, &prepared)).await?;
     if let Some(corrected) = corrected {
         prepared = corrected;
-        (output, counts) = run_with_facets(namespace, source, at, &prepared, facets).await?;
+        let rows = run_subquery(namespace, source, at, &prepared);
+        (output, counts) = future::try_join(rows, count_facets(source, facets, &prepared)).await?;
     }
     output.stats.ideal_score = ideal_score;
     if let (Some(translation), SubqueryResult::Rows(rows)) = (&prepared.translation, &output.result)
@@ -221,18 +214,17 @@ async fn run_search<'a>(
     }))
 }
 
-#[boxed]
-async fn run_with_facets(
+async fn run_subquery(
     namespace: &Namespace,
     source: &Source,
-    subquery_index: usize,
+    position: usize,
     prepared: &PreparedSubquery<'_>,
-    facets: Option<&[Facet]>,
-) -> Result<(SubqueryOutput<SubqueryResult>, Option<FacetCounts>)> {
-    let output = run_explained(namespace, source, subquery_index, prepared);
-    future::try_join(output, count_facets(source, facets, prepared)).await
+) -> Result<SubqueryOutput<SubqueryResult>> {
+    let ranked = RankedSubquery::rank(namespace, source, position, prepared).await?;
+    ranked.fetch().await
 }
 
+#[boxed]
 async fn count_facets(
     source: &Source,
     facets: Option<&[Facet]>,
@@ -246,6 +238,7 @@ async fn count_facets(
     let counts = facets.iter().zip(by_value).map(|(facet, plan)| async move {
         let (facet, groups) = (facet.clone(), root::aggregate(source, plan).await?.result);
         source
+            .context
             .compute
             .run(move || facets::most_frequent(facet, groups))
             .await
@@ -255,94 +248,4 @@ async fn count_facets(
         .try_collect()
         .await?;
     Ok(Some(FacetCounts { total, facets }))
-}
-
-async fn run_explained(
-    namespace: &Namespace,
-    source: &Source,
-    subquery_index: usize,
-    subquery: &PreparedSubquery<'_>,
-) -> Result<SubqueryOutput<SubqueryResult>> {
-    let explaining_source = source
-        .work
-        .is_some()
-        .then(|| Box::new(source.clone().with_explanations(true)));
-    let mut output = run_subquery(
-        namespace,
-        explaining_source.as_deref().unwrap_or(source),
-        subquery,
-    )
-    .await?;
-    if let Some(source) = explaining_source {
-        for member in source.members() {
-            explain::rows::complete(member, subquery_index, subquery, &mut output.result).await?;
-        }
-    }
-    Ok(output)
-}
-
-async fn run_subquery(
-    namespace: &Namespace,
-    source: &Source,
-    subquery: &PreparedSubquery<'_>,
-) -> Result<SubqueryOutput<SubqueryResult>> {
-    let bound = &subquery.bound;
-    let span = Span::child("search");
-    let began_us = namespace.shared.clock.monotonic_us();
-    let now_ms = began_us / 1_000;
-    namespace.searches.note(bound.ann_attribute(), now_ms);
-    if source.schema.texts().next().is_some() {
-        let text_attrs = bound.indexed_attributes().texts;
-        namespace.searches.note(text_attrs, now_ms);
-    }
-    let output = match bound {
-        BoundSubquery::Rows(bound) if subquery.stage.is_some() || source.name.is_some() => {
-            let Subquery::Rows(query) = &*subquery.plain else {
-                return Err(Error::internal("the subquery asks for no rows"));
-            };
-            let tiers = bound.tiers().map(|tiers| &tiers.unbound);
-            let output = span.scope(ranking::run(source, query, tiers)).await?;
-            output.map(SubqueryResult::Rows)
-        }
-        BoundSubquery::Rows(query) => {
-            let mut output = span
-                .scope(root::find_rows(source, subquery.row_query()?, query))
-                .await?;
-            if let (Some(_), Subquery::Rows(query)) = (&subquery.first_pass, &*subquery.plain) {
-                output.result = span
-                    .scope(score_candidates(source, query, &output.result))
-                    .await?;
-            } else if output.stats.is_approximate {
-                sample_recall(namespace, source, query, &output.result);
-            } else if query.is_late_interaction() {
-                late_interaction::restore_distances(&mut output.result);
-            }
-            output.map(SubqueryResult::Rows)
-        }
-        BoundSubquery::Totals(plan) => span.scope(root::aggregate(source, plan)).await?,
-        BoundSubquery::Recall(measurement) => {
-            span.scope(recall::measure::run(source, measurement))
-                .await?
-        }
-    };
-    let kind = bound.kind();
-    span.set_text("elacsym.kind", kind)
-        .set_number("elacsym.segments", output.stats.segments_searched);
-    let seconds = namespace.shared.clock.seconds_since(began_us);
-    namespace
-        .shared
-        .metrics
-        .query
-        .observe(kind, seconds, output.stats.scanned_rows);
-    Ok(output)
-}
-
-/// Ranks the candidates of a search by a list of vectors.
-#[boxed]
-async fn score_candidates(source: &Source, query: &Query, candidates: &[Row]) -> Result<Vec<Row>> {
-    let query = late_interaction::second_pass(query, candidates);
-    let bound = Arc::new(query::bind(&query, &source.schema)?);
-    let mut rows = root::find_rows(source, &query, &bound).await?.result;
-    late_interaction::restore_distances(&mut rows);
-    Ok(rows)
 }

@@ -15,8 +15,7 @@ use crate::query::bind::BoundQuery;
 use crate::query::compute::BoundCompute;
 use crate::query::order::SortKey;
 use crate::query::reply::{ComputedValue, Dist, Explanation, Row};
-use crate::query::score::BoundScore;
-use crate::rows;
+use crate::rows::{self, ComputedColumn};
 use crate::runtime::Permit;
 use crate::segment::{SegmentBatch, SegmentReader};
 use crate::store::cache::Purpose;
@@ -140,7 +139,7 @@ async fn take_indexed_ids(
     let Some(reader) = source.segments.get(segment_number) else {
         return Ok(Vec::new());
     };
-    let ids = (source.unreadable)
+    let ids = (source.context.unreadable)
         .or_fall_back(reader.segment(), reader.ids_of(rows).await)
         .map_err(|error| with_segment_context(error, reader.segment()))?;
     let Some(ids) = ids.flatten() else {
@@ -237,7 +236,7 @@ pub(super) async fn rows(
         }
     };
     let (source, query) = (source.clone(), Arc::clone(query));
-    let compute = Arc::clone(&source.compute);
+    let compute = Arc::clone(&source.context.compute);
     let bytes = input_bytes(&source, &query, &winners, &fetched_rows)?;
     let work = move || {
         let _memory = memory;
@@ -273,7 +272,11 @@ async fn reserve_memory(
         Ok(None)
     } else {
         Ok(Some(
-            source.cache.reserve_result(bytes.saturating_mul(2)).await?,
+            source
+                .context
+                .cache
+                .reserve_result(bytes.saturating_mul(2))
+                .await?,
         ))
     }
 }
@@ -285,7 +288,7 @@ fn input_bytes(
     winners: &[Winner],
     fetched_rows: &FetchedRows,
 ) -> Result<u64> {
-    if query.is_bare() && source.work.is_none() {
+    if query.is_bare() && source.context.work.is_none() {
         return Ok(size_of_val(winners) as u64);
     }
     // Computed values can be arbitrarily expensive.
@@ -370,7 +373,7 @@ fn build_rows(
             dist: winner.dist,
             attributes,
             computed: Vec::new(),
-            explained: if source.work.is_some() {
+            explained: if source.context.explains_rows() {
                 vec![explanation(
                     source,
                     query.offset + winner_index + 1,
@@ -401,7 +404,7 @@ fn build_rows(
                     Some(Dist::Score(score)) => score,
                     _ => 0.0,
                 });
-            let column = (BoundScore::relevance_column(), scores.collect());
+            let column = (ComputedColumn::Relevance.id(), scores.collect());
             batch = rows::with_numbers(&batch, vec![column])?;
         }
         if let Some(texts) = &source.texts {

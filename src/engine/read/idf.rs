@@ -72,6 +72,7 @@ pub(super) async fn weigh(source: &Source, request: &QueryRequest) -> Result<Que
 async fn count_rows(source: &Source, attr: AttrId, query: &Arc<[Entry]>) -> Result<Vec<u64>> {
     let (tail_source, tail_query) = (source.clone(), Arc::clone(query));
     let mut counts = source
+        .context
         .compute
         .run_sized(source.tail.live_bytes, move || {
             count_in_tail(&tail_source, attr, &tail_query)

@@ -99,7 +99,10 @@ async fn find_smallest(
         smallest_ids.extend(ids);
     }
     smallest_ids.sort_and_truncate();
-    source.unreadable.report_for_repair(namespace, report);
+    source
+        .context
+        .unreadable
+        .report_for_repair(namespace, report);
     Ok(smallest_ids)
 }
 
@@ -114,7 +117,7 @@ async fn in_tail(source: &Source, filter: &BoundFilter) -> Result<Vec<DocId>> {
         }
         Ok(ids)
     };
-    source.compute.run(work).await?
+    source.context.compute.run(work).await?
 }
 
 /// The ids of a segment's live rows that match a filter.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::fetch::{self, FetchedRows, Winner, Winners};
-use super::output::ScanStats;
+use super::scan::tail::TailTop;
 use super::scan::top::{ScoredCandidate, SegmentTop, SortedRow};
 use super::source::{RowAddress, Source};
 use crate::boxed;
@@ -14,37 +14,106 @@ use crate::query::order::{BoundOrder, cut};
 use crate::query::reply::Dist;
 use crate::query::tiers::descending_scores;
 use crate::types::{AttrId, DocId};
-use crate::vector::TopK;
 
-/// Merges sorted top-k lists. If more pages follow, also returns the sort key of this page's last row.
-pub(super) async fn merge_ordered(
+/// The rows that may be among the best of a query. Most rows of segments have no id yet, which would decide their ties.
+pub(super) enum Contenders {
+    Nearest {
+        /// Ascending by distance.
+        in_tail: Vec<(f64, (DocId, RowAddress))>,
+        /// Each with its distance, segment and row.
+        in_segments: Vec<(f64, usize, u32)>,
+    },
+    Ordered {
+        order: Arc<BoundOrder>,
+        with_ids: Vec<SortedRow>,
+        without_ids: Vec<ScoredCandidate>,
+    },
+}
+
+impl Contenders {
+    /// Keeps the rows of the top-k lists that can still win. Within a segment, ties are broken by row order, which is id order, so
+    /// each segment's top-k suffices.
+    pub(super) fn new(query: &BoundQuery, tail: TailTop, segments: Vec<SegmentTop>) -> Self {
+        match tail {
+            TailTop::Nearest(tail) => {
+                let in_tail = tail.into_sorted();
+                let tail_distances = in_tail.iter().map(|(dist, _)| *dist);
+                Self::Nearest {
+                    in_segments: nearest_in_segments(query.wanted(), tail_distances, segments),
+                    in_tail,
+                }
+            }
+            TailTop::Ordered {
+                top_rows, order, ..
+            } => {
+                let (with_ids, without_ids) = best_in_order(query, &order, top_rows, segments);
+                Self::Ordered {
+                    order,
+                    with_ids,
+                    without_ids,
+                }
+            }
+        }
+    }
+
+    /// The rows that have all words of a search box, if that ranks by tiers.
+    pub(super) fn n_full_matches(&self) -> usize {
+        let Self::Ordered {
+            order,
+            with_ids,
+            without_ids,
+        } = self
+        else {
+            return 0;
+        };
+        let tiers = with_ids.iter().map(|row| order.tier_of(&row.key));
+        tiers
+            .chain(without_ids.iter().map(|row| row.rank.0))
+            .filter(|tier| *tier > 0.0)
+            .count()
+    }
+
+    /// Reads the missing ids, and returns the winners. If more pages follow, also returns the sort key of this page's last row.
+    ///
+    /// Errors: from the readers. Cancel safe.
+    pub(super) async fn decide(
+        self,
+        source: &Source,
+        query: &BoundQuery,
+    ) -> Result<(Winners, Option<Arc<[u8]>>)> {
+        match self {
+            Self::Nearest {
+                in_tail,
+                in_segments,
+            } => Ok((
+                decide_nearest(source, query, in_tail, in_segments).await?,
+                None,
+            )),
+            Self::Ordered {
+                order,
+                with_ids,
+                without_ids,
+            } => decide_ordered(source, query, &order, with_ids, without_ids).await,
+        }
+    }
+}
+
+async fn decide_ordered(
     source: &Source,
     query: &BoundQuery,
     order: &BoundOrder,
-    (tail, segments): (Vec<SortedRow>, Vec<SegmentTop>),
-    stats: &mut ScanStats,
+    mut rows: Vec<SortedRow>,
+    candidates: Vec<ScoredCandidate>,
 ) -> Result<(Winners, Option<Arc<[u8]>>)> {
-    let n_tail_rows = tail.len();
-    let (mut rows, candidates) = competitors(query, order, tail, segments);
-    let tiers = rows.iter().map(|row| order.tier_of(&row.key));
-    stats.n_full_matches = tiers
-        .chain(candidates.iter().map(|row| row.rank.0))
-        .filter(|tier| *tier > 0.0)
-        .count();
-    if let Some(has_full_match) = &source.has_full_match {
-        let _ = has_full_match.set(stats.n_full_matches > 0);
-    }
-    if query.limit == 0 {
-        return Ok((Winners::Ranked(Vec::new()), None));
-    }
+    let is_in_tail = |row: &SortedRow| matches!(row.address, RowAddress::Tail { .. });
     // The attributes come with the ids, unless many of the candidates are not returned.
     let is_mostly_returned =
-        rows.len() == n_tail_rows && query.offset == 0 && candidates.len() <= 2 * query.limit;
-    let attrs = match is_mostly_returned
-        && fetch::is_small(source, candidates.iter().map(|row| row.segment))
-    {
-        true => fetch::result_columns(query).attrs(),
-        false => Vec::new(),
+        rows.iter().all(is_in_tail) && query.offset == 0 && candidates.len() <= 2 * query.limit;
+    let segment_numbers = candidates.iter().map(|row| row.segment);
+    let attrs = if is_mostly_returned && fetch::is_small(source, segment_numbers) {
+        fetch::result_columns(query).attrs()
+    } else {
+        Vec::new()
     };
     let fetched_rows = add_with_ids(source, order, &candidates, &attrs, &mut rows).await?;
     cut(
@@ -66,9 +135,10 @@ pub(super) async fn merge_ordered(
         dist: scores.next().map(Dist::Score),
         key: Some(ordered_row.key),
     });
-    let winners = match attrs.is_empty() {
-        true => Winners::Ranked(winners.collect()),
-        false => Winners::Fetched(winners.collect(), fetched_rows),
+    let winners = if attrs.is_empty() {
+        Winners::Ranked(winners.collect())
+    } else {
+        Winners::Fetched(winners.collect(), fetched_rows)
     };
     Ok((winners, next_key))
 }
@@ -80,7 +150,7 @@ pub(super) async fn merge_segments(
     order: &BoundOrder,
     segments: Vec<SegmentTop>,
 ) -> Result<Vec<SortedRow>> {
-    let (mut rows, candidates) = competitors(query, order, Vec::new(), segments);
+    let (mut rows, candidates) = best_in_order(query, order, Vec::new(), segments);
     add_with_ids(source, order, &candidates, &[], &mut rows).await?;
     cut(
         &mut rows,
@@ -92,7 +162,7 @@ pub(super) async fn merge_segments(
 }
 
 /// Returns `rows` with those of the segments that have ids, and the others as far as they can win.
-fn competitors(
+fn best_in_order(
     query: &BoundQuery,
     order: &BoundOrder,
     mut rows: Vec<SortedRow>,
@@ -151,15 +221,12 @@ async fn add_with_ids(
     Ok(fetched_rows)
 }
 
-/// Merges by distance, fetching ids only for segment rows that can still win. Within a segment, ties are broken by row order,
-/// which is id order, so each segment's top-k suffices.
-pub(super) async fn merge_nearest_with_ids(
-    source: &Source,
-    query: &BoundQuery,
-    tail: TopK<(DocId, RowAddress), f64>,
+/// The rows of segments that are at most as far as the `k`-th nearest of them and the tail.
+fn nearest_in_segments(
+    k: usize,
+    tail_distances: impl Iterator<Item = f64>,
     segments: Vec<SegmentTop>,
-) -> Result<Winners> {
-    let tail = tail.into_sorted();
+) -> Vec<(f64, usize, u32)> {
     let mut candidates: Vec<(f64, usize, u32)> = Vec::new();
     for segment in segments {
         if let SegmentTop::Nearest {
@@ -176,11 +243,19 @@ pub(super) async fn merge_nearest_with_ids(
             );
         }
     }
-    let tail_distances = tail.iter().map(|(dist, _)| *dist);
     let distances = tail_distances.chain(candidates.iter().map(|(dist, ..)| *dist));
-    if let Some(farthest) = kth_distance(query.wanted(), distances.collect()) {
+    if let Some(farthest) = kth_distance(k, distances.collect()) {
         candidates.retain(|(dist, ..)| dist.total_cmp(&farthest).is_le());
     }
+    candidates
+}
+
+async fn decide_nearest(
+    source: &Source,
+    query: &BoundQuery,
+    mut top_rows: Vec<(f64, (DocId, RowAddress))>,
+    candidates: Vec<(f64, usize, u32)>,
+) -> Result<Winners> {
     // If every candidate is in the result, fetch the attributes with the ids.
     let is_all_returned = query.offset == 0 && candidates.len() <= query.limit;
     let attrs: Vec<AttrId> = if is_all_returned {
@@ -193,7 +268,7 @@ pub(super) async fn merge_nearest_with_ids(
         Some(ids) => (ids, FetchedRows::default()),
         None => fetch_ids(source, &candidates, &attrs).await?,
     };
-    let (mut top_rows, segment_rows) = (tail, candidates.into_iter().zip(ids));
+    let segment_rows = candidates.into_iter().zip(ids);
     top_rows.extend(
         segment_rows
             .map(|((dist, segment, row), id)| (dist, (id, RowAddress::Segment { segment, row }))),

@@ -1,7 +1,7 @@
 //! The read path: get a sufficiently fresh view, bind the query, scan, fetch the winners.
 //!
 //! Owns: searching the tail and segments together, and the coverage a response reports. Must not know: HTTP, how commits work.
-//! Read `QueryRunner` first, then `view.rs`, `bind.rs`, `execute.rs`, `search.rs`, `merge.rs`, `fetch.rs`. All of them read a
+//! Read `QueryRunner` first, then `view.rs`, `bind.rs`, `execute.rs`, `subquery.rs`, `search.rs`, `merge.rs`, `fetch.rs`. All of them read a
 //! `source/`. `scan/` filters and sorts, `vector/` finds the nearest rows, `text/` loads posting lists, `aggregate/` counts and sums.
 //! `matching.rs` serves writes by filter, `changes/` differences between states, `explain/` plans and explanations, `estimate/`
 //! predicted costs, `recall/` recall measurement, `shards/` queries on several servers, `union.rs` those over several namespaces,
@@ -30,6 +30,7 @@ mod search;
 mod search_box;
 mod shards;
 mod source;
+mod subquery;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -1,4 +1,4 @@
-//! Runs a bound query: scans the tail and the segments, merges their top rows, and fetches the winners' attributes.
+//! Runs a bound query in two steps: ranks the rows of the tail and the segments, then fetches the ids and attributes of the best.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -7,17 +7,18 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::fetch::{self, Winners};
-use super::merge::{kth_in_segments, merge_nearest_with_ids, merge_ordered};
+use super::merge::{Contenders, kth_in_segments};
 use super::output::{ScanStats, SubqueryOutput};
 use super::scan::prune::prune_segments;
 use super::scan::top::SegmentTop;
 use super::scan::{segment, tail};
 use super::source::{Part, Source};
-use super::text::postings::with_texts;
+use super::text::postings::{with_global_texts, with_texts};
 use super::vector::{self, inputs::NearestQuery};
 use crate::boxed;
 use crate::error::Result;
 use crate::filter::Verdict;
+use crate::index::Corpus;
 use crate::namespace::SEGMENT_CONCURRENCY;
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::reply::Row;
@@ -26,73 +27,112 @@ use crate::runtime::RequestTimes;
 /// The most rows that a short query ranks. A query for more, such as a page of an export, yields to short ones from its start.
 const SHORT_QUERY_ROWS_MAX: usize = 2_000;
 
-/// Runs a bound query. Errors: `Corrupted` if rows do not fit their schema or an object is corrupt; `Unavailable` from the store,
-/// with code `object_missing` if an object is gone. Cancel safe.
-#[boxed]
+/// The best rows of a query, before their ids and attributes are read.
+pub(super) struct Ranking {
+    /// With the query's texts, if this server has scored the rows.
+    source: Source,
+    query: Arc<BoundQuery>,
+    contenders: Contenders,
+    /// The term statistics by which other servers have scored the rows.
+    shard_statistics: Option<Arc<[Corpus]>>,
+    pub(super) stats: ScanStats,
+}
+
+/// Ranks and fetches. Errors and cancel safety: as [`rank`].
 pub(super) async fn run(
     source: &Source,
     query: &Arc<BoundQuery>,
 ) -> Result<SubqueryOutput<Vec<Row>>> {
-    let source = &with_texts(source, query).await?;
-    let SubqueryOutput {
-        result,
-        next,
-        stats,
-    } = pin!(find_winners(source, query)).await?;
-    Ok(SubqueryOutput {
-        result: fetch::rows(source, query, result).await?,
-        next,
-        stats,
-    })
+    rank(source, query).await?.fetch_rows().await
 }
 
-/// Like [`run`], without the attributes, on a source that has the query's texts loaded.
-pub(super) async fn find_winners(
-    source: &Source,
-    query: &Arc<BoundQuery>,
-) -> Result<SubqueryOutput<Winners>> {
+/// Ranks the rows on this server. Errors: `Corrupted` if rows do not fit their schema or an object is corrupt; `Unavailable` from the
+/// store, with code `object_missing` if an object is gone. Cancel safe.
+#[boxed]
+pub(super) async fn rank(source: &Source, query: &Arc<BoundQuery>) -> Result<Ranking> {
+    let source = with_texts(source, query).await?;
     if query.wanted() > SHORT_QUERY_ROWS_MAX {
         RequestTimes::mark_current_as_large();
     }
-    let (parts, mut stats) = prune_segments(source, query.filter.as_ref());
-    let segments = pin!(scan_segments(source, parts, query));
-    let (tail, segments) = if tail::uses_codes(source, query) {
-        // The segments hold most of the nearest rows, whose distances let the codes rule out nearly all of the tail.
-        let segments = segments.await?;
-        let max_distance = kth_in_segments(query.wanted(), &segments);
-        (
-            pin!(tail::scan(source, query, max_distance)).await?,
-            segments,
-        )
-    } else {
-        future::try_join(pin!(tail::scan(source, query, f64::INFINITY)), segments).await?
+    let (parts, stats) = prune_segments(&source, query.filter.as_ref());
+    let (tail, segments) = {
+        let segments = pin!(scan_segments(&source, parts, query));
+        if tail::uses_codes(&source, query) {
+            // The segments hold most of the nearest rows, whose distances let the codes rule out nearly all of the tail.
+            let segments = segments.await?;
+            let max_distance = kth_in_segments(query.wanted(), &segments);
+            let tail = pin!(tail::scan(&source, query, max_distance)).await?;
+            (tail, segments)
+        } else {
+            future::try_join(pin!(tail::scan(&source, query, f64::INFINITY)), segments).await?
+        }
     };
-    let (winners, next) = merge(source, query, tail, segments, &mut stats).await?;
-    Ok(SubqueryOutput {
-        result: winners,
-        next,
-        stats,
-    })
+    Ok(Ranking::new(source, query, tail, segments, stats))
 }
 
-/// Returns the best rows of all, and the sort key after which the next page begins.
-pub(super) async fn merge(
-    source: &Source,
-    query: &BoundQuery,
-    tail: tail::TailTop,
-    segments: Vec<SegmentTop>,
-    stats: &mut ScanStats,
-) -> Result<(Winners, Option<Arc<[u8]>>)> {
-    stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
-    Ok(match tail {
-        tail::TailTop::Nearest(tail) => (
-            merge_nearest_with_ids(source, query, tail, segments).await?,
-            None,
-        ),
-        tail::TailTop::Ordered {
-            top_rows, order, ..
-        } => merge_ordered(source, query, &order, (top_rows, segments), stats).await?,
-    })
+impl Ranking {
+    /// Merges the best rows of the tail and of each segment.
+    pub(super) fn new(
+        source: Source,
+        query: &Arc<BoundQuery>,
+        tail: tail::TailTop,
+        segments: Vec<SegmentTop>,
+        stats: ScanStats,
+    ) -> Self {
+        let is_approximate = segments.iter().any(SegmentTop::is_by_codes);
+        let contenders = Contenders::new(query, tail, segments);
+        Self {
+            source,
+            query: Arc::clone(query),
+            shard_statistics: None,
+            stats: ScanStats {
+                is_approximate,
+                n_full_matches: contenders.n_full_matches(),
+                ..stats
+            },
+            contenders,
+        }
+    }
+
+    /// Notes that shards have scored the rows by these statistics, so that this server has none of their postings.
+    pub(super) fn scored_by_shards(self, statistics: Arc<[Corpus]>) -> Self {
+        Self {
+            shard_statistics: Some(statistics),
+            ..self
+        }
+    }
+
+    /// Reads the ids, which decide ties. Errors and cancel safety: as [`rank`].
+    #[boxed]
+    pub(super) async fn fetch_winners(self) -> Result<SubqueryOutput<Winners>> {
+        let (winners, next) = self.contenders.decide(&self.source, &self.query).await?;
+        Ok(SubqueryOutput {
+            result: winners,
+            next,
+            stats: self.stats,
+        })
+    }
+
+    /// Reads the ids, and what the query includes and computes. Errors and cancel safety: as [`rank`].
+    #[boxed]
+    pub(super) async fn fetch_rows(self) -> Result<SubqueryOutput<Vec<Row>>> {
+        let mut source = self.source;
+        let query = &self.query;
+        let (winners, next) = self.contenders.decide(&source, query).await?;
+        if let Some(statistics) = &self.shard_statistics
+            && !query.compute.is_empty()
+        {
+            // Scores and highlights need the postings of the winners.
+            let of_winners = source.with_share(&winners.segments());
+            let with_texts = Box::pin(with_global_texts(of_winners, query, statistics));
+            source.texts = with_texts.await?.texts;
+        }
+        Ok(SubqueryOutput {
+            result: fetch::rows(&source, query, winners).await?,
+            next,
+            stats: self.stats,
+        })
+    }
 }
 
 pub(super) async fn scan_segments(

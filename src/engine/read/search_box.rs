@@ -8,11 +8,11 @@ use super::source::Source;
 use super::text::{typos, variants};
 use crate::boxed;
 use crate::error::Result;
+use crate::query;
 use crate::query::request::Subquery;
 use crate::query::search::StoredSpellings;
 use crate::query::search::typos::Word;
 use crate::query::tiers::WORDS_MAX;
-use crate::query::{self, BoundQuery};
 
 /// The outcome of looking up the words of a search.
 pub(super) struct Lookups {
@@ -29,7 +29,7 @@ pub(super) async fn bind_with_spellings<'a>(
     subquery: &'a Subquery,
     mut prepared: PreparedSubquery<'a>,
 ) -> Result<(PreparedSubquery<'a>, Lookups)> {
-    let (schema, compute) = (&source.schema, &source.compute);
+    let (schema, compute) = (&source.schema, &source.context.compute);
     let mut spellings = StoredSpellings {
         thesaurus: source.thesaurus.clone(),
         ..StoredSpellings::default()
@@ -108,8 +108,13 @@ pub(super) async fn bind_with_rare_word_corrected<'a>(
         return Ok(None);
     };
     spellings.corrections.push(correction);
-    let corrected =
-        PreparedSubquery::bind_with(subquery, &source.schema, &spellings, &source.compute).await?;
+    let corrected = PreparedSubquery::bind_with(
+        subquery,
+        &source.schema,
+        &spellings,
+        &source.context.compute,
+    )
+    .await?;
     let has_seen_all_rows = prepared.bound.has_tiers() && prepared.bound.filter().is_none();
     let is_better = has_full_match(source, &corrected).await?
         && (has_seen_all_rows || !has_full_match(source, prepared).await?);
@@ -127,18 +132,8 @@ async fn has_full_match(source: &Source, prepared: &PreparedSubquery<'_>) -> Res
     };
     for member in source.members() {
         let bound = query::bind(&query, &member.schema)?.with_tiers(tiers, &member.schema)?;
-        // The best row is found, and not read.
-        let bound = Arc::new(BoundQuery {
-            offset: 1,
-            limit: 0,
-            ..bound
-        });
-        if root::find_rows(member, &query, &bound)
-            .await?
-            .stats
-            .n_full_matches
-            > 0
-        {
+        let ranking = root::rank(member, &query, &Arc::new(bound)).await?;
+        if ranking.stats.n_full_matches > 0 {
             return Ok(true);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::output::{self, ScanStats};
-use super::source::Source;
+use super::source::{ReadContext, Source};
 use super::{by_id, search};
 use crate::error::{Code, Result};
 use crate::filter::{self, RowMask, Target};
@@ -21,6 +21,7 @@ use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
 use crate::segment::tests::{cache, store};
 use crate::store::Bucket;
+use crate::store::cache::BlockCache;
 use crate::store::count::CountingLayer;
 use crate::store::object::ObjectBucket;
 use crate::types::document::RawValue;
@@ -34,6 +35,20 @@ use crate::vector::ivf::DEFAULT_MISS_RATE;
 
 mod reads;
 mod totals;
+
+fn context(compute: Arc<ComputePool>, cache: Arc<BlockCache>) -> Arc<ReadContext> {
+    Arc::new(ReadContext {
+        compute,
+        cache,
+        recall_floor: Arc::default(),
+        plan: None,
+        miss_rate: DEFAULT_MISS_RATE,
+        scan_bytes: u64::MAX,
+        unreadable: Arc::default(),
+        warmup: Arc::default(),
+        work: None,
+    })
+}
 
 /// Small numbers from a seed, the same on every machine.
 struct Seed(u64);
@@ -219,33 +234,25 @@ impl World {
             live_masks.push(Arc::new(RowMask::from_fn(ids.len(), is_live)));
         }
         let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
+        let compute = Arc::new(ComputePool::new(2).expect("threads start"));
         let together = Source {
             tail: tail_of(&schema, &documents).view(WalSeq(1)),
             schema: Arc::new(schema.clone()),
             segments: Arc::from([]),
             live_masks: Arc::from([]),
-            compute: Arc::new(ComputePool::new(2).expect("threads start")),
-            cache: cache(Arc::clone(&bucket)),
+            vector_indexes: Arc::default(),
+            cutoffs: Cutoffs::default(),
+            tail_rows: None,
+            is_restricted: false,
             tenants: None,
             name: None,
             others: Arc::default(),
             statistics: None,
-            plan: None,
-            miss_rate: DEFAULT_MISS_RATE,
-            recall_floor: Arc::default(),
-            unreadable: Arc::default(),
-            warmup: Arc::default(),
-            vector_indexes: Arc::default(),
             texts: None,
             thesaurus: None,
-            has_full_match: None,
             spread: None,
             share: None,
-            scan_bytes: u64::MAX,
-            work: None,
-            cutoffs: Cutoffs::default(),
-            tail_rows: None,
-            is_restricted: false,
+            context: context(compute, cache(Arc::clone(&bucket))),
         };
         Self {
             bucket,
@@ -263,7 +270,7 @@ impl World {
     fn spread(&self) -> Source {
         let bucket: Arc<dyn Bucket> = Arc::clone(&self.counting) as Arc<dyn Bucket>;
         let cache = cache(Arc::clone(&bucket));
-        let compute = &self.together.compute;
+        let compute = &self.together.context.compute;
         let readers = self.segments.iter().map(|segment| {
             SegmentReader::new(
                 Arc::clone(&bucket),
@@ -274,31 +281,10 @@ impl World {
         });
         Source {
             tail: self.newest.view(WalSeq(1)),
-            schema: Arc::clone(&self.together.schema),
             segments: readers.collect(),
             live_masks: self.live_masks.clone().into(),
-            compute: Arc::clone(compute),
-            cache,
-            tenants: None,
-            name: None,
-            others: Arc::default(),
-            statistics: None,
-            plan: None,
-            miss_rate: DEFAULT_MISS_RATE,
-            recall_floor: Arc::default(),
-            unreadable: Arc::default(),
-            warmup: Arc::default(),
-            vector_indexes: Arc::default(),
-            texts: None,
-            thesaurus: None,
-            has_full_match: None,
-            spread: None,
-            share: None,
-            scan_bytes: u64::MAX,
-            work: None,
-            cutoffs: Cutoffs::default(),
-            tail_rows: None,
-            is_restricted: false,
+            context: context(Arc::clone(compute), cache),
+            ..self.together.clone()
         }
     }
 

@@ -131,10 +131,14 @@ pub(crate) async fn run(
         ..Coverage::default()
     };
     for (source, (namespace, _)) in source.members().zip(members) {
-        if source.unreadable.report_for_repair(namespace, report) {
+        if source
+            .context
+            .unreadable
+            .report_for_repair(namespace, report)
+        {
             shared.metrics.damage.unindexed_queries_total.inc();
         }
-        spawn_warmup(namespace, &source.warmup, report);
+        spawn_warmup(namespace, &source.context.warmup, report);
         coverage.rows_total += source.live_rows();
         coverage.unindexed_rows += source.tail.live_rows;
         coverage.bytes_total += source.live_bytes();

@@ -22,6 +22,7 @@ use crate::telemetry::Span;
 use crate::types::NamespaceSchema;
 use crate::types::embedding::EmbeddingUsage;
 use crate::types::system::Cutoffs;
+use crate::vector::ivf::DEFAULT_MISS_RATE;
 
 /// Runs a request on one view, without the `skipped_segments` segments, unless the result cache has its result.
 #[boxed]
@@ -96,10 +97,14 @@ pub(super) async fn run_view(
         }
     });
     let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
-    if source.unreadable.report_for_repair(namespace, report) {
+    if source
+        .context
+        .unreadable
+        .report_for_repair(namespace, report)
+    {
         shared.metrics.damage.unindexed_queries_total.inc();
     }
-    spawn_warmup(namespace, &source.warmup, report);
+    spawn_warmup(namespace, &source.context.warmup, report);
     if degraded.is_some() {
         shared.metrics.damage.degraded_queries_total.inc();
     }
@@ -144,7 +149,7 @@ async fn run_weighed(
     request: &QueryRequest,
 ) -> Result<SubqueryOutput<(Vec<SubqueryResult>, Vec<SearchReport>)>> {
     let request = idf::weigh(source, request).await?;
-    let subqueries = bind_off_loop(&request, &source.schema, &source.compute).await?;
+    let subqueries = bind_off_loop(&request, &source.schema, &source.context.compute).await?;
     execute::run(namespace, source, &request, subqueries).await
 }
 
@@ -165,7 +170,11 @@ pub(super) async fn open_source(
     let period = visibility.period;
     let mut source = Source::new(view, visibility, &namespace.shared)
         .with_plan(request.plan)
-        .with_target_recall(request.target_recall)
+        .with_miss_rate(
+            request
+                .target_recall
+                .map_or(DEFAULT_MISS_RATE, |recall| 1.0 - recall),
+        )
         .with_explanations(request.explain_rows);
     // Explanations count the work of one server.
     if !request.explain_rows {

@@ -150,6 +150,13 @@ async fn tenant_that_is_declared_later_is_found_in_its_own_codes_by_a_filter_or_
         };
         let recall = corpus.recall(0..20, is_match, first_query).await;
         let query = json!({"rank_by": probe["rank_by"], "filters": filter, "limit": 1});
+        let estimate = corpus.rig.ok("POST", "query/estimate", query.clone()).await;
+        let [n_codes, selectivity] = ["estimated_nodes_visited", "selectivity"]
+            .map(|name| estimate[name].as_f64().expect("a number"));
+        assert!(
+            (n_codes - selectivity * ROWS as f64).abs() <= 5.0,
+            "{filter}: expected a code for each match, and no leaf or cluster: {estimate}"
+        );
         let plan = corpus.rig.ok("POST", EXPLAIN, query).await.to_string();
         let (_, rest) = plan.split_once("tenants: ").expect("a line on tenants");
         let (code_bytes, _) = rest.split_once(' ').expect("a size");

@@ -5,7 +5,7 @@ use arrow_array::{Float64Array, RecordBatch};
 use super::BoundKey;
 use crate::filter::Target;
 use crate::query::key;
-use crate::query::tiers::BoundTiers;
+use crate::rows::ComputedColumn;
 use crate::rows::{self, ScalarColumn};
 
 /// The columns of an order's keys, types resolved; the id comes last.
@@ -38,7 +38,7 @@ impl<'a> KeyColumns<'a> {
         batch: &'a RecordBatch,
     ) -> Self {
         let id = ScalarColumn::of(rows::id_column(batch).as_ref());
-        let tiers = has_tiers.then(|| (scalar_column(BoundTiers::column(), batch), true));
+        let tiers = has_tiers.then(|| (scalar_column(ComputedColumn::Tier.id(), batch), true));
         let columns = tiers
             .into_iter()
             .chain([(Some(ScalarColumn::Float(scores)), true), (id, false)]);

@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::filter;
 use crate::query::attribute::not_found;
 use crate::query::request::{Curve, OrderKey, ScoreExpr};
-use crate::rows::raw;
+use crate::rows::{ComputedColumn, raw};
 use crate::types::document::RawValue;
 use crate::types::geo::GeoPoint;
 use crate::types::json::terms_name;
@@ -134,7 +134,7 @@ fn bind(
             )
         }
         ScoreExpr::Relevance => (
-            Node::Attribute(BoundScore::relevance_column()),
+            Node::Attribute(ComputedColumn::Relevance.id()),
             NON_NEGATIVE,
         ),
         ScoreExpr::Attribute(name) => {

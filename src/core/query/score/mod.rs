@@ -24,7 +24,7 @@ use super::request::Curve;
 use crate::error::cancellation::checkpoint;
 use crate::filter::{self, BoundFilter, Columns, RowMask};
 use crate::index::TermOrder;
-use crate::rows::{self, ScalarColumn, SparseColumn, sparse};
+use crate::rows::{self, ComputedColumn, ScalarColumn, SparseColumn, sparse};
 use crate::types::AttrId;
 
 pub use text::TextClause;
@@ -117,22 +117,17 @@ impl BoundScore {
         self.has_signed_products
     }
 
-    /// The extra column with the relevance of each row, which the caller must add to the batch.
-    pub fn relevance_column() -> AttrId {
-        rows::number_column(1 << 17)
-    }
-
-    /// Whether it reads that column.
+    /// Whether it reads [`ComputedColumn::Relevance`], which the caller must then add to the batch.
     pub fn reads_relevance(&self) -> bool {
         let mut columns = Columns::default();
         self.root.columns(&mut columns);
-        columns.attrs.contains(&Self::relevance_column())
+        columns.attrs.contains(&ComputedColumn::Relevance.id())
     }
 
     /// Adds the stored columns it reads.
     pub fn columns(&self, into: &mut Columns) {
         self.root.columns(into);
-        into.attrs.remove(&Self::relevance_column());
+        into.attrs.remove(&ComputedColumn::Relevance.id());
     }
 
     /// The attribute and name-sorted query, if the score is a single sparse dot product: [`SparseColumn::dot`], when positive.

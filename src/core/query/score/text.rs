@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::query::attribute::not_found;
 use crate::query::request::ScoreExpr;
-use crate::rows::number_column;
+use crate::rows::ComputedColumn;
 use crate::text::{self, QueryTokens, TextQueryError};
 use crate::types::document::RawValue;
 use crate::types::{AttrId, FullText, NamespaceSchema, limits};
@@ -34,7 +34,7 @@ impl TextClause {
         let counts = query_tokens.counts();
         Self {
             attr,
-            column: number_column(number),
+            column: ComputedColumn::TextScore(number).id(),
             settings,
             times: counts.iter().map(|(_, times)| *times).collect(),
             tokens: counts.into_iter().map(|(token, _)| token).collect(),

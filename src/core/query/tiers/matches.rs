@@ -5,6 +5,7 @@ use super::{BoundForm, BoundTiers};
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::Occurrences;
+use crate::rows::ComputedColumn;
 use crate::types::AttrId;
 
 /// The rows of a part that have all words, with their tiers.
@@ -163,7 +164,7 @@ impl FullMatches {
     /// The extra column that an order with tiers reads, for a batch of these rows.
     pub fn column(&self, rows: &[u32]) -> (AttrId, Vec<f64>) {
         (
-            BoundTiers::column(),
+            ComputedColumn::Tier.id(),
             rows.iter().map(|row| self.tier(*row).into()).collect(),
         )
     }

@@ -16,7 +16,6 @@ use super::attribute::not_found;
 use crate::error::Result;
 use crate::filter::{self, BoundFilter};
 use crate::index::{Term, TextDetail};
-use crate::rows::number_column;
 use crate::text::QueryTokens;
 use crate::types::filter::Filter;
 use crate::types::tokens::{Derivation, Symbols};
@@ -176,11 +175,6 @@ impl BoundTiers {
             bound.conditions.push(condition.transpose()?);
         }
         Ok(bound)
-    }
-
-    /// The extra column that holds the tier of each row, beyond those of text clauses.
-    pub fn column() -> AttrId {
-        number_column(1 << 16)
     }
 
     /// The detail in which the terms must be loaded.

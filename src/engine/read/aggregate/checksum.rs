@@ -41,7 +41,7 @@ async fn in_tail(source: &Source, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
         }
         Ok::<_, Error>(sum)
     };
-    source.compute.run(work).await?
+    source.context.compute.run(work).await?
 }
 
 async fn in_segment(part: &Part, attrs: &Arc<[AttrId]>) -> Result<RowSum> {

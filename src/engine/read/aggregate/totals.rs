@@ -31,7 +31,7 @@ pub(in crate::read) async fn run(
     let (parts, stats) = prune_segments(source, plan.filter.as_ref());
     let total = aggregate(source, parts, plan).await?;
     let (n_bytes, finish) = (job_bytes(&total), move || total.finish());
-    let (result, next) = source.compute.run_sized(n_bytes, finish).await??;
+    let (result, next) = source.context.compute.run_sized(n_bytes, finish).await??;
     Ok(SubqueryOutput {
         result,
         next,
@@ -70,7 +70,7 @@ fn job_bytes(total: &Totals) -> u64 {
 async fn merge(source: &Source, mut total: Totals, partial: Totals) -> Result<Totals> {
     let n_bytes = job_bytes(&total);
     let merge = move || total.merge(partial).map(|()| total);
-    source.compute.run_sized(n_bytes, merge).await?
+    source.context.compute.run_sized(n_bytes, merge).await?
 }
 
 async fn aggregate_tail(source: &Source, plan: &Arc<BoundTotals>) -> Result<Totals> {
@@ -78,7 +78,7 @@ async fn aggregate_tail(source: &Source, plan: &Arc<BoundTotals>) -> Result<Tota
     if source.tail.chunks.is_empty() {
         return Ok(total);
     }
-    let chunk_ranges = split_among_threads(&source.tail, source.compute.n_threads());
+    let chunk_ranges = split_among_threads(&source.tail, source.context.compute.n_threads());
     let jobs: Vec<_> = chunk_ranges
         .into_iter()
         .map(|part| {
@@ -94,7 +94,7 @@ async fn aggregate_tail(source: &Source, plan: &Arc<BoundTotals>) -> Result<Tota
             }
         })
         .collect();
-    for part in source.compute.run_many(jobs).await? {
+    for part in source.context.compute.run_many(jobs).await? {
         total = merge(source, total, part?).await?;
     }
     Ok(total)
@@ -125,7 +125,7 @@ async fn aggregate_part(
     let filter = match filter {
         None => None,
         Some(filter) => {
-            let choice = choose(&part, filter, FilterUse::Totals(plan), part.plan).await?;
+            let choice = choose(&part, filter, FilterUse::Totals(plan), part.context.plan).await?;
             narrow(&mut part, filter, choice.prefetch_ranges()).await?
         }
     };

@@ -5,6 +5,7 @@
 
 mod late_interaction;
 mod model;
+mod nearest;
 mod text;
 mod trace;
 mod vector_index;
@@ -12,16 +13,18 @@ mod vector_index;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use self::model::SegmentModel;
+use self::model::{PlannedSearch, SegmentModel};
+use self::nearest::predict_coverage;
 use self::trace::{Stage, Trace};
 use self::vector_index::IndexReads;
 use super::bind::{BoundSubquery, PreparedSubquery, bind_off_loop};
 use super::scan::selectivity::{Matches, count_matches};
 use super::source::Source;
 use super::vector::inputs::NearestQuery;
-use super::vector::plan::{VectorPlan, usable_indexes};
+use super::vector::plan::{SegmentMatches, VectorPlanner};
 use crate::boxed;
 use crate::error::Result;
+use crate::index::tenants::Tenants;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, Prefetch, Repetition, View, not_found};
 use crate::query::BoundRank;
@@ -307,29 +310,44 @@ impl Replay {
         replay
     }
 
-    /// Plans the vector search of a subquery, if it has one, and adds its probes of vector indexes.
-    fn probe_indexes(
+    /// Plans the vector search of a subquery, if it has one. Adds its probes of vector indexes, and tells each model its part.
+    fn plan_vector_search(
         &mut self,
         view: &View,
         subquery: &BoundSubquery,
+        models: &mut [SegmentModel<'_>],
         matching_rows: &[f64],
-    ) -> VectorPlan {
-        let nearest = match subquery {
-            BoundSubquery::Rows(query) => NearestQuery::from_query(query),
+    ) {
+        let BoundSubquery::Rows(query) = subquery else {
+            return;
+        };
+        let Some(nearest) = NearestQuery::from_query(query) else {
+            return;
+        };
+        let step = sample_step(view);
+        let positions = 0..view.segments.len();
+        let matches = positions
+            .map(|position| SegmentMatches::all_of(matching_rows[position / step].ceil() as usize));
+        let matches: Vec<SegmentMatches> = matches.collect();
+        let tenants = match &query.filter {
+            Some(filter) if !nearest.exact => Tenants::of(filter, &view.schema),
             _ => None,
         };
-        let Some(nearest) = nearest else {
-            return VectorPlan::default();
-        };
-        let indexes = usable_indexes(&view.vector_indexes, nearest);
-        let segment_matches =
-            |position: usize| matching_rows[position / sample_step(view)] as usize;
-        let plan = VectorPlan::predicted(&indexes, nearest.k, segment_matches);
+        let coverage = tenants
+            .as_ref()
+            .map(|tenants| predict_coverage(tenants, nearest.attribute, models, step, &matches));
+        let coverage = coverage.unwrap_or_default();
+        let plan = VectorPlanner::new(&*view.vector_indexes, &coverage, nearest).predict(&matches);
         for probe in &plan.probes {
-            let work = self.index_reads.probe(indexes[probe.index], probe);
-            self.work.add(work);
+            self.work.add(self.index_reads.probe(probe));
         }
-        plan
+        for (model, access) in models.iter_mut().zip(plan.segments.iter().step_by(step)) {
+            model.vector_search = PlannedSearch {
+                access: *access,
+                is_beside_index: plan.is_beside_index,
+                tenants: tenants.clone(),
+            };
+        }
     }
 
     /// Adds the work of a subquery, and returns the number of its matches.
@@ -371,12 +389,8 @@ impl Replay {
             lower(&mut self.selectivity);
         }
         let total_matching = (segment_matches + tail_matches).max(1.0);
-        let plan = self.probe_indexes(view, subquery, &matching_rows);
-        let positions = (0..).step_by(sample_step(view));
-        for ((model, matching_rows), position) in
-            models.iter_mut().zip(matching_rows).zip(positions)
-        {
-            model.indexed_matches = plan.indexed_matches(position) as f64;
+        self.plan_vector_search(view, subquery, models, &matching_rows);
+        for (model, matching_rows) in models.iter_mut().zip(matching_rows) {
             self.work
                 .add(model.run(subquery, matching_rows, total_matching));
         }

@@ -1,23 +1,23 @@
-//! The reads that each kind of query makes in one segment. Mirrors `scan/`, `vector/`, `aggregate/` and `fetch.rs`.
+//! The reads that each kind of query makes in one segment. Mirrors `scan/`, `aggregate/` and `fetch.rs`.
 
 use super::trace::{Read, Stage, Trace, Unit, draw};
 use crate::filter::{self, BoundFilter, Columns, Target, Verdict};
 use crate::format::segment::Region;
+use crate::index::tenants::Tenants;
 use crate::index::{self, IndexCoverage};
 use crate::query::order::{BoundOrder, OrderBy};
 use crate::query::{BoundQuery, BoundRank, BoundTotals};
 use crate::read::bind::BoundSubquery;
 use crate::read::fetch;
-use crate::read::scan::filter::is_sparse;
-use crate::read::vector::plan::{CodesPlace, SearchSizes, Strategy};
-use crate::segment::{VECTOR_WINDOW_BYTES, is_id_leaf};
+use crate::read::vector::plan::SegmentAccess;
+use crate::segment::is_id_leaf;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
-use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork, cluster_count};
+use crate::vector::ivf::SearchWork;
 
 /// Assumed selectivity of a filter if no segment has statistics.
 pub(super) const TAIL_SELECTIVITY: f64 = 0.1;
 /// Stand-ins for scattered rows or clusters; more touch nearly every block anyway.
-const DRAWS_MAX: f64 = 512.0;
+pub(super) const DRAWS_MAX: f64 = 512.0;
 const PAGE_ROWS: f64 = 1_024.0;
 /// The stored size of a full page of documents.
 const PAGE_BYTES: f64 = 6_144.0;
@@ -25,15 +25,6 @@ const PAGE_BYTES: f64 = 6_144.0;
 const DICTIONARY_ROW_BYTES_MAX: f64 = 32.0;
 const ID_BLOCK_BYTES: f64 = 8_192.0;
 pub(super) const DICTIONARY_BLOCK_BYTES: f64 = 16_384.0;
-/// Small clusters are fetched in runs of this size.
-const CODE_PIECE_BYTES: f64 = 65_536.0;
-/// Clusters probed for ten neighbours, over the root of their number: typical of embeddings.
-const PROBE_FACTOR: f64 = 2.0;
-/// Candidates that are reranked for each wanted row.
-const RERANK_FACTOR: f64 = 1.6;
-/// The same in a vector index, which has only 1-bit codes, and its candidates besides.
-const INDEX_RERANK_FACTOR: f64 = 9.0;
-const INDEX_RERANK_ROWS: f64 = 80.0;
 /// Words up to this length are taken to be common; the shares of rows that common and other words occur in.
 const COMMON_WORD_LETTERS: usize = 3;
 const COMMON_WORD_SHARE: f64 = 0.3;
@@ -44,15 +35,24 @@ pub(super) struct SegmentModel<'a> {
     pub(super) trace: Trace<'a>,
     pub(super) schema: &'a NamespaceSchema,
     pub(super) rows: f64,
-    /// The matches of the current subquery that vector indexes cover.
-    pub(super) indexed_matches: f64,
+    /// The segment's part in the plan of the current subquery, if that is a vector search.
+    pub(super) vector_search: PlannedSearch,
+}
+
+/// A segment's part in a vector plan.
+#[derive(Debug, Default)]
+pub(super) struct PlannedSearch {
+    pub(super) access: SegmentAccess,
+    pub(super) is_beside_index: bool,
+    /// The tenants that the search is confined to.
+    pub(super) tenants: Option<Tenants>,
 }
 
 impl<'a> SegmentModel<'a> {
     pub(super) fn new(trace: Trace<'a>, schema: &'a NamespaceSchema) -> Self {
         Self {
             rows: trace.reader.segment().rows as f64,
-            indexed_matches: 0.0,
+            vector_search: PlannedSearch::default(),
             trace,
             schema,
         }
@@ -308,124 +308,6 @@ impl<'a> SegmentModel<'a> {
         self.documents(Stage::Candidates, &columns, candidates);
     }
 
-    fn nearest(
-        &mut self,
-        attr: AttrId,
-        is_exact: bool,
-        k: f64,
-        matching: f64,
-        total_matching: f64,
-    ) -> SearchWork {
-        let (reader, column) = (self.trace.reader, Region::Column(Some(attr)));
-        let (scan, codes) = (Region::ScanCodes(attr), Region::RowCodes(attr));
-        // Fewer matches lie further apart, so that their codes tell more of them apart.
-        let n_candidates = (INDEX_RERANK_ROWS + INDEX_RERANK_FACTOR * k)
-            * (self.indexed_matches / self.rows).powf(0.25);
-        let index_candidates = self.indexed_matches * (n_candidates / total_matching).min(1.0);
-        let matching = match self.indexed_matches {
-            0.0 => matching,
-            indexed_matches => (matching - indexed_matches).floor().max(0.0),
-        };
-        let is_covered = self.indexed_matches > 0.0 && matching == 0.0;
-        let has_index = !is_exact && !is_covered && self.trace.layout.bytes(scan) > 0;
-        let local_k = (k * matching / total_matching).max(1.0);
-        let (n_clusters, n_probes) = match reader.cached_clusters(attr) {
-            Some(cached_segment) => (
-                cached_segment.clusters.len(),
-                cached_segment.clusters.clusters_near_matching(
-                    local_k.ceil() as usize,
-                    matching as usize,
-                    DEFAULT_MISS_RATE,
-                ),
-            ),
-            None => {
-                let (n_clusters, neighbours) = (
-                    cluster_count(self.rows as usize),
-                    local_k * self.rows / matching.max(1.0),
-                );
-                let n_probes =
-                    (PROBE_FACTOR * (n_clusters as f64).sqrt() * (neighbours / 10.0).powf(0.3))
-                        .max(10.0 * neighbours * n_clusters as f64 / self.rows);
-                (n_clusters, (n_probes.ceil() as usize).min(n_clusters))
-            }
-        };
-        let mut work = SearchWork::default();
-        let place = match has_index && self.trace.is_warm() {
-            true => CodesPlace::of(reader, attr),
-            false => CodesPlace::store_of(reader),
-        };
-        let sizes = SearchSizes {
-            n_rows: self.rows as usize,
-            n_clusters,
-            n_probes,
-            scan_code_bytes: self.trace.layout.bytes(scan),
-        };
-        let strategy =
-            has_index.then(|| Strategy::for_sizes(sizes, matching as usize, k as usize, place));
-        if has_index {
-            let centroids = self.trace.region_reads(Region::Centroids(attr));
-            self.trace.read(Stage::Directory, Unit::Pieces, centroids);
-        }
-        let compared_rows = match strategy {
-            None | Some(Strategy::ExactScan) => matching,
-            Some(Strategy::ScanCodes) => {
-                (work.clusters, work.codes) = (n_clusters as u64, self.rows as u64);
-                let reads = self.trace.region_reads(scan);
-                self.trace.read(Stage::Ranking, Unit::Pieces, reads);
-                let share = (matching / self.rows).powf(0.25) * matching / total_matching;
-                ((INDEX_RERANK_ROWS + INDEX_RERANK_FACTOR * k) * share).min(matching)
-            }
-            Some(strategy) => {
-                let (n_probed, n_scored) = match strategy {
-                    Strategy::CodesByRow => (matching.min(n_clusters as f64), matching),
-                    _ => (
-                        n_probes as f64,
-                        self.rows * n_probes as f64 / n_clusters as f64,
-                    ),
-                };
-                (work.clusters, work.codes) = (n_probed as u64, n_scored as u64);
-                if place != CodesPlace::Memory {
-                    let piece = |region| {
-                        (self.trace.layout.bytes(region) as f64 / n_clusters as f64)
-                            .max(CODE_PIECE_BYTES / 2.0)
-                    };
-                    let mut reads = self.scattered_reads(codes, n_probed, piece(codes));
-                    reads.extend(if strategy == Strategy::CodesByRow {
-                        self.trace.region_reads(scan)
-                    } else {
-                        self.scattered_reads(scan, n_probed, piece(scan))
-                    });
-                    self.trace.read(Stage::Ranking, Unit::Pieces, reads);
-                }
-                (RERANK_FACTOR * k * matching / total_matching).min(matching)
-            }
-        };
-        let compared_rows = compared_rows + index_candidates;
-        work.vectors = compared_rows.ceil() as u64;
-        if !is_sparse(work.vectors as usize, self.rows as usize) || compared_rows > DRAWS_MAX {
-            for (_, chunk) in self.trace.region_reads(column) {
-                for start in chunk.clone().step_by(VECTOR_WINDOW_BYTES as usize) {
-                    let window = start..chunk.end.min(start + VECTOR_WINDOW_BYTES);
-                    self.trace
-                        .read(Stage::Candidates, Unit::Blocks, vec![(column, window)]);
-                }
-            }
-            return work;
-        }
-        let vectors = self.scattered_reads(
-            column,
-            compared_rows,
-            self.trace.layout.bytes(column) as f64 / self.rows,
-        );
-        let requests = self.trace.requests;
-        self.trace.read(Stage::Candidates, Unit::Bytes, vectors);
-        if self.trace.requests > requests {
-            let checksums = self.scattered_reads(Region::Checksums(attr), compared_rows, 4.0);
-            self.trace.read(Stage::Candidates, Unit::Blocks, checksums);
-        }
-        work
-    }
-
     /// Reads the ids of `n_rows` scattered rows from the index file.
     fn ids(&mut self, n_rows: f64) {
         let are_implied = self.trace.reader.consecutive_ids().is_some();
@@ -479,7 +361,7 @@ impl<'a> SegmentModel<'a> {
     }
 
     /// Stand-ins for `count` pieces of a region. Each region gets the same positions, as the same rows would.
-    fn scattered_reads(&self, region: Region, count: f64, n_bytes: f64) -> Vec<Read> {
+    pub(super) fn scattered_reads(&self, region: Region, count: f64, n_bytes: f64) -> Vec<Read> {
         if count > DRAWS_MAX {
             return self.trace.region_reads(region);
         }

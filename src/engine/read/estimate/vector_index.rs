@@ -6,7 +6,7 @@ use super::trace::Stage;
 use crate::lsm::RowNumbers;
 use crate::read::vector::plan::IndexProbe;
 use crate::read::vector::read_ahead::{read_ahead_bytes_max, read_ahead_leaves};
-use crate::segment::{VectorIndexReader, leaf_gap_bytes};
+use crate::segment::leaf_gap_bytes;
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
 /// Rows per leaf, and the leaves that hold each row, as long as the directory is unread.
@@ -40,8 +40,10 @@ impl IndexReads {
     }
 
     /// Adds the search of an index, and returns its work.
-    pub(super) fn probe(&mut self, reader: &VectorIndexReader, probe: &IndexProbe) -> SearchWork {
-        let (index, open_index) = (reader.index(), reader.cached());
+    pub(super) fn probe(&mut self, probe: &IndexProbe<'_>) -> SearchWork {
+        let reader = probe.reader;
+        let index = reader.index();
+        let open_index = reader.cached();
         if (self.is_cold || open_index.is_none()) && self.opened_keys.insert(index.key().to_owned())
         {
             // A cold open fetches them beside the footers.

@@ -17,8 +17,11 @@ use crate::read::scan::prune::prune_segments;
 use crate::read::scan::selectivity::{SegmentShares, count_matches};
 use crate::read::source::{Part, Source};
 use crate::read::vector::inputs::NearestQuery;
-use crate::read::vector::plan::{CodesPlace, Strategy, VectorPlan, usable_indexes};
-use crate::read::vector::tenants::{TenantScan, tenants_of};
+use crate::read::vector::plan::{
+    AccessPath, SegmentAccess, SegmentMatches, VectorPlan, VectorPlanner,
+};
+use crate::read::vector::strategy::{CodesPlace, SegmentSearch, Strategy};
+use crate::read::vector::tenants::TenantScan;
 use crate::types::WalSeq;
 
 /// Maximum segments that a plan lists individually.
@@ -98,16 +101,26 @@ pub(in crate::read) async fn describe(
             format_args!("tail: {tail} rows scanned in memory"),
         );
         let tenant_scan = describe_tenants(&mut text, source, &parts, bound).await;
-        let vector_plan = match tenant_scan.suffices() {
-            true => VectorPlan::default(),
-            false => describe_vector_indexes(&mut text, source, &parts, bound).await?,
-        };
+        let vector_plan = approximate_search(bound).map(|nearest| {
+            let planner =
+                VectorPlanner::new(&*source.vector_indexes, &tenant_scan.coverage, nearest);
+            let mut matches = vec![SegmentMatches::all_of(0); n_segments];
+            for (part, _) in &parts {
+                matches[part.segment_number].n_rows = part.live_mask.count();
+            }
+            (nearest, planner.predict(&matches))
+        });
+        if let Some((_, plan)) = &vector_plan {
+            describe_probes(&mut text, source, plan).await?;
+        }
         for (part, verdict) in parts.iter().take(SEGMENTS_LISTED_MAX) {
             let segment = part.reader.segment();
             let description = async {
                 let filter_text = describe_filter(part, *verdict, bound, &counted_shares).await?;
-                let search_text =
-                    describe_vector_search(part, bound, &vector_plan, &tenant_scan).await?;
+                let search_text = match &vector_plan {
+                    Some((nearest, plan)) => describe_access(part, *nearest, plan).await?,
+                    None => String::new(),
+                };
                 Ok(format!("{filter_text}{search_text}"))
             };
             let description = description
@@ -174,7 +187,7 @@ async fn describe_filter(
         (Some(filter), BoundSubquery::Rows(query)) => (filter, FilterUse::Rows(query)),
         (Some(filter), BoundSubquery::Totals(totals)) => (filter, FilterUse::Totals(totals)),
     };
-    let choice = choose(part, filter, consumer, part.plan).await?;
+    let choice = choose(part, filter, consumer, part.context.plan).await?;
     let (plan, costs) = (choice.plan.name(), choice.costs);
     let is_far_from_guess =
         |share: &f64| share.max(costs.share) > GUESS_ERROR_MAX * share.min(costs.share);
@@ -209,51 +222,30 @@ async fn describe_tenants(
     let (BoundSubquery::Rows(query), Some(nearest)) = (bound, approximate_search(bound)) else {
         return TenantScan::default();
     };
-    let Some(tenants) = tenants_of(source, query, nearest) else {
+    let Some(scan) = TenantScan::for_query(source, parts, query, nearest).await else {
         return TenantScan::default();
     };
-    let scan = TenantScan::open(
-        parts.iter().map(|(part, _)| part).collect(),
-        &tenants,
-        nearest,
-    )
-    .await;
     write_line(
         text,
         1,
-        format_args!("tenants: {} bytes of codes", scan.bytes()),
+        format_args!("tenants: {} bytes of codes", scan.coverage.bytes),
     );
     scan
 }
 
-/// Describes the vector indexes that a search probes if all live rows match, and returns that plan.
-async fn describe_vector_indexes(
-    text: &mut String,
-    source: &Source,
-    parts: &[(Part, Verdict)],
-    bound: &BoundSubquery,
-) -> Result<VectorPlan> {
-    let Some(nearest) = approximate_search(bound) else {
-        return Ok(VectorPlan::default());
-    };
-    let indexes = usable_indexes(&source.vector_indexes, nearest);
-    let plan = VectorPlan::predicted(&indexes, nearest.k, |position| {
-        let part = parts
-            .iter()
-            .find(|(part, _)| part.segment_number == position);
-        part.map_or(0, |(part, _)| part.live_mask.count())
-    });
+/// Describes the vector indexes that a plan probes.
+async fn describe_probes(text: &mut String, source: &Source, plan: &VectorPlan<'_>) -> Result<()> {
     for probe in &plan.probes {
-        let reader = indexes[probe.index];
+        let reader = probe.reader;
         let probes = match reader.open().await.map(|index| index.leaves) {
             Ok(None) => "no row has a vector".to_owned(),
             Ok(Some(leaves)) => format!(
                 "about {} of {} leaves are probed if all rows match",
-                probe.typical_probes(leaves.directory(), source.miss_rate),
+                probe.typical_probes(leaves.directory(), source.context.miss_rate),
                 leaves.directory().leaves()
             ),
             Err(error) if reader.is_damaged_by(&error) => {
-                source.unreadable.record_vector_index(error);
+                source.context.unreadable.record_vector_index(error);
                 "unreadable: its segments are searched by themselves".to_owned()
             }
             Err(error) => return Err(error),
@@ -265,43 +257,42 @@ async fn describe_vector_indexes(
             format_args!("vector index: {rows} rows in {n_segments} segments, {probes}"),
         );
     }
-    Ok(plan)
+    Ok(())
 }
 
-/// Describes a segment's vector search strategy; empty unless the search is approximate.
-async fn describe_vector_search(
+/// Describes the access path of a segment.
+async fn describe_access(
     part: &Part,
-    bound: &BoundSubquery,
-    plan: &VectorPlan,
-    tenant_scan: &TenantScan,
+    nearest: NearestQuery<'_>,
+    plan: &VectorPlan<'_>,
 ) -> Result<String> {
-    let Some(nearest) = approximate_search(bound) else {
-        return Ok(String::new());
-    };
-    let (n_rows, n_indexed) = (
-        part.live_mask.count(),
-        plan.indexed_matches(part.segment_number),
-    );
-    if n_indexed == n_rows {
-        return Ok("; its rows are found in the vector index, unless few match".to_owned());
-    }
-    if tenant_scan.covers(part) {
-        return Ok("; the codes of its tenants are scanned".to_owned());
+    let SegmentAccess { n_indexed, path } = plan.segments[part.segment_number];
+    match path {
+        AccessPath::None => {
+            return Ok("; its rows are found in the vector index, unless few match".to_owned());
+        }
+        AccessPath::TenantCodes => return Ok("; the codes of its tenants are scanned".to_owned()),
+        AccessPath::Clusters => {}
     }
     let clusters = part
         .reader
         .clusters(nearest.attribute, nearest.metric)
         .await;
-    let place = CodesPlace::of(&part.reader, nearest.attribute);
+    let search = SegmentSearch {
+        n_matches: part.live_mask.count() - n_indexed,
+        k: nearest.k,
+        place: CodesPlace::of(&part.reader, nearest.attribute),
+        is_beside_index: plan.is_beside_index,
+    };
     let strategy = match part.or_fall_back(clusters)?.flatten() {
         None => "no clusters: its vectors are compared".to_owned(),
-        Some(index) => match Strategy::choose(&index, n_rows - n_indexed, nearest.k, place) {
+        Some(index) => match Strategy::choose(&index, search) {
             Strategy::ExactScan => "so few rows that their vectors are compared".to_owned(),
             Strategy::CodesByRow => "so few rows that the code of each is looked up".to_owned(),
             Strategy::ScanCodes => {
                 "so few rows that all short codes are scanned for them".to_owned()
             }
-            Strategy::ProbeClusters => format!(
+            Strategy::ProbeClusters | Strategy::ProbeScanCodes => format!(
                 "{} of {} clusters are probed if all rows match",
                 (index.clusters).clusters_near(nearest.k as f64, part.miss_rate(nearest.attribute)),
                 index.clusters.len()

@@ -34,6 +34,7 @@ pub(in crate::read) async fn complete(
     let is_own = |row: &&mut Row| row.namespace() == source.name.as_ref();
     let rows: Vec<&mut Row> = rows.iter_mut().filter(is_own).collect();
     let work = source
+        .context
         .work
         .as_ref()
         // The codes and clusters that a search passes include those of hidden rows.

@@ -55,10 +55,7 @@ async fn prepare(
         searches.push(Search {
             bound: bind_rows(member, query, tiers).await?,
             query: query.clone(),
-            source: Source {
-                has_full_match: None,
-                ..member.alone()
-            },
+            source: member.alone(),
         });
     }
     let is_divided = searches.len() > 1 || source.spread.is_some();
@@ -155,16 +152,20 @@ async fn find_in_member(search: &Search) -> Result<(Vec<Winner>, ScanStats)> {
         bound,
     } = search;
     let ranking = LateInteraction::bind(query, &source.schema)?;
-    let output = match ranking.and_then(|ranking| ranking.first_pass(query)) {
-        None => root::find_winners(source, query, bound).await?,
+    let ranked_rows = match ranking.and_then(|ranking| ranking.first_pass(query)) {
+        None => root::rank(source, query, bound).await?,
         Some(first_pass) => {
             let bound = bind_rows(source, &first_pass, None).await?;
-            let candidates = Box::pin(root::find_rows(source, &first_pass, &bound)).await?;
+            let candidates = root::rank(source, &first_pass, &bound)
+                .await?
+                .fetch_rows()
+                .await?;
             let query = late_interaction::second_pass(query, &candidates.result);
             let bound = bind_rows(source, &query, None).await?;
-            root::find_winners(source, &query, &bound).await?
+            root::rank(source, &query, &bound).await?
         }
     };
+    let output = ranked_rows.fetch_winners().await?;
     let (Winners::Ranked(winners) | Winners::Fetched(winners, _)) = output.result;
     Ok((winners, output.stats))
 }
@@ -172,7 +173,7 @@ async fn find_in_member(search: &Search) -> Result<(Vec<Winner>, ScanStats)> {
 /// Returns a row for each hit, with what `query` includes and computes. Errors: as for a query. Cancel safe.
 #[boxed]
 pub(super) async fn fetch(source: &Source, query: &Query, hits: &[Hit]) -> Result<Vec<Row>> {
-    let needs_scores = !query.compute.is_empty() || source.work.is_some();
+    let needs_scores = !query.compute.is_empty() || source.context.explains_rows();
     let searches = prepare(source, query, None, needs_scores).await?;
     let mut fetches = Vec::new();
     for (member, search) in searches.into_iter().enumerate() {

@@ -143,7 +143,7 @@ async fn choose(source: &Source, stage: &RankingStage, candidates: &[Hit]) -> Re
     let has_vectors = inputs.iter().any(|row| !row.attributes.is_empty());
     let (stage, n_bytes) = (stage.clone(), if has_vectors { u64::MAX } else { 0 });
     let choose = move || stage.choose(&dists, &inputs);
-    source.compute.run_sized(n_bytes, choose).await
+    source.context.compute.run_sized(n_bytes, choose).await
 }
 
 /// Runs the ranking stage on all rows of a fusion, best first. Errors: as for a query. Cancel safe.

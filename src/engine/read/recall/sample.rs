@@ -25,7 +25,7 @@ pub(in crate::read) fn sample_recall(
         return;
     };
     // A query that lowers its recall target says nothing about index quality.
-    if shared.shutdown.is_triggered() || source.miss_rate > DEFAULT_MISS_RATE {
+    if shared.shutdown.is_triggered() || source.context.miss_rate > DEFAULT_MISS_RATE {
         return;
     }
     let Some(permit) = shared.query_state.recall_sample.permit(source.live_bytes()) else {
@@ -83,6 +83,7 @@ async fn tally_segments(
         let segment = part.reader.segment();
         if let Some(recall) =
             source
+                .context
                 .recall_floor
                 .count((segment.index.hash, attr), n_found, n_nearest)
         {

@@ -18,9 +18,10 @@ use crate::lsm::Chunk;
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::query::score::BoundScore;
-use crate::query::tiers::{BoundTiers, FullMatches};
+use crate::query::tiers::FullMatches;
 use crate::read::source::{Clause, Part, PartId, ScoreColumns, Source, Texts};
 use crate::rows;
+use crate::rows::ComputedColumn;
 use crate::segment::{BatchRows, SegmentBatch};
 use crate::types::{AttrId, DocId, IdKind, limits};
 
@@ -68,7 +69,7 @@ impl Candidates {
         let tiers = self
             .score_columns
             .iter()
-            .find(|(column, _)| *column == BoundTiers::column());
+            .find(|(column, _)| *column == ComputedColumn::Tier.id());
         let candidate = |index: usize| ScoredCandidate {
             rank: (
                 tiers.map_or(0.0, |(_, tiers)| tiers[index]),
@@ -125,7 +126,7 @@ pub(in crate::read) async fn top_in_segment(
         }
     };
     let n_bytes = part.live_mask.len() as u64 / 8;
-    let found = part.compute.run_sized(n_bytes, find).await??;
+    let found = part.context.compute.run_sized(n_bytes, find).await??;
     if is_text_only {
         return found.scored(segment_number, score).map(SegmentTop::Scored);
     }

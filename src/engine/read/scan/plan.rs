@@ -67,7 +67,7 @@ pub(in crate::read) async fn choose(
         part.live_mask.count() as u64,
     );
     let estimate = move || estimate_costs(&footer, reader.segment(), &filter, rows);
-    let cost_estimate = part.compute.run_sized(n_bytes, estimate).await?;
+    let cost_estimate = part.context.compute.run_sized(n_bytes, estimate).await?;
     let costs = CostInputs {
         wanted: match consumer {
             // The top rows belong to earlier pages and are all skipped.

@@ -69,7 +69,7 @@ pub(super) async fn in_tail(source: &Source, filter: BoundFilter) -> Result<Tail
         }
         Ok::<_, Error>(rows)
     };
-    source.compute.run(scan).await?
+    source.context.compute.run(scan).await?
 }
 
 async fn in_segment(mut part: Part, filter: &BoundFilter) -> Result<Arc<RowMask>> {

@@ -23,7 +23,10 @@ pub(in crate::read) fn prune_segments(
             may_match.then_some((part, verdict))
         })
         .collect();
-    source::divide_cache_budget(source.scan_bytes, parts.iter_mut().map(|(part, _)| part));
+    source::divide_cache_budget(
+        source.context.scan_bytes,
+        parts.iter_mut().map(|(part, _)| part),
+    );
     let n_segment_rows: u64 = parts
         .iter()
         .map(|(part, _)| part.live_mask.count() as u64)

@@ -60,7 +60,7 @@ async fn scan_part(
     let filter = match filter {
         None => None,
         Some(filter) => {
-            let choice = choose(&part, filter, FilterUse::Rows(query), part.plan).await?;
+            let choice = choose(&part, filter, FilterUse::Rows(query), part.context.plan).await?;
             if choice.plan == Plan::ScanFirst
                 && let Some(best_rows) =
                     scan_first(&part, filter, order, &choice, query.wanted()).await?

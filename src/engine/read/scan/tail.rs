@@ -51,11 +51,11 @@ pub(in crate::read) async fn scan(
         let (owned_source, query) = (source.clone(), Arc::clone(query));
         let chunks = 0..source.tail.chunks.len();
         let job = move || scan_chunks(&owned_source, &query, chunks, uses_codes, max_distance);
-        return source.compute.run_sized(0, job).await?;
+        return source.context.compute.run_sized(0, job).await?;
     }
     // Codes do not make a filter cheaper.
     let cheap_attribute = coded_attribute.filter(|_| query.is_cheap_per_row());
-    let chunk_ranges = split_by_cost(&source.tail, source.compute.n_threads(), |chunk| {
+    let chunk_ranges = split_by_cost(&source.tail, source.context.compute.n_threads(), |chunk| {
         if cheap_attribute.is_some_and(|attribute| chunk.codes::<FlatCodes>(attribute).is_some()) {
             chunk.len() / CODED_ROWS_PER_EXACT_ROW
         } else {
@@ -78,9 +78,9 @@ pub(in crate::read) async fn scan(
         } else {
             u64::MAX
         };
-        return source.compute.run_sized(bytes, job).await?;
+        return source.context.compute.run_sized(bytes, job).await?;
     }
-    let mut partials = source.compute.run_many(jobs).await?.into_iter();
+    let mut partials = source.context.compute.run_many(jobs).await?.into_iter();
     let first_partial = partials
         .next()
         .ok_or_else(|| Error::internal("a scan has no parts"))??;
@@ -317,7 +317,7 @@ impl<'a> VectorScan<'a> {
         {
             // Taken out, because the scan changes the rest of `self`.
             let flat_query = self.flat_query.take().unwrap_or_else(|| {
-                FlatQuery::new(&codes, self.query.query(), self.source.miss_rate)
+                FlatQuery::new(&codes, self.query.query(), self.source.context.miss_rate)
             });
             let outcome = match &flat_query {
                 Some(flat_query) => self.scan_codes(position, mask, flat_query, &codes),
@@ -444,7 +444,7 @@ impl<'a> VectorScan<'a> {
                 self.rerank(position, vectors, candidate.row);
             }
         }
-        self.source.count_work(self.work);
+        self.source.context.count_work(self.work);
         Ok(self.top_rows)
     }
 }

@@ -79,7 +79,7 @@ pub(super) async fn in_segment(
         rows.len() as u64 / 8 + fields.iter().map(Occurrences::total_postings).sum::<u64>();
     let (shared_tiers, rows, k) = (Arc::clone(tiers), Arc::clone(rows), rows_needed(order, k));
     let find = move || shared_tiers.full_matches(&fields, &conditions, &rows, k);
-    let matches = part.compute.run_sized(n_bytes, find).await??;
+    let matches = part.context.compute.run_sized(n_bytes, find).await??;
     match lacks_positions && !matches.rows().is_empty() {
         true => judge_best_by_texts(part, texts, tiers, matches)
             .await
@@ -106,7 +106,7 @@ async fn judge_best_by_texts(
 ) -> Result<FullMatches> {
     let (texts, id) = (Arc::clone(texts), PartId::Segment(part.segment_number));
     let choose = move || best_rows(&texts, id, &matches).map(|rows| (rows, matches));
-    let (rows, mut matches) = part.compute.run(choose).await??;
+    let (rows, mut matches) = part.context.compute.run(choose).await??;
     let mut attrs: Vec<_> = tiers.fields.iter().map(|field| field.attr).collect();
     attrs.sort_unstable();
     let batches = part
@@ -130,7 +130,7 @@ async fn judge_best_by_texts(
         tiers.judge_again(&fields, &rows, &mut matches)?;
         Ok(matches)
     };
-    part.compute.run(judge).await?
+    part.context.compute.run(judge).await?
 }
 
 /// The best matches by their tiers so far, and then by the sum of their scores; ascending.

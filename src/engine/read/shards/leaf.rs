@@ -35,10 +35,10 @@ pub(crate) async fn answer_scan(
         return Ok(PeerResponse::MissingMasks(missing_masks));
     }
     let mut source = Source {
-        plan: scan.plan,
-        miss_rate: scan.miss_rate,
         spread: Spread::new(namespace, &view),
         ..Source::new(&view, Visibility::all_live(masks.into()), &namespace.shared)
+            .with_plan(scan.plan)
+            .with_miss_rate(scan.miss_rate)
     };
     if let Some(schema) = scan.schema {
         source.schema = schema;
@@ -136,7 +136,10 @@ fn finish(
     report: ReportDue,
     result: ScanResult,
 ) -> PeerResponse {
-    source.unreadable.report_for_repair(namespace, report);
-    spawn_warmup(namespace, &source.warmup, report);
+    source
+        .context
+        .unreadable
+        .report_for_repair(namespace, report);
+    spawn_warmup(namespace, &source.context.warmup, report);
     PeerResponse::Scanned(result)
 }

@@ -1,6 +1,5 @@
 //! The root's side: deals out the segments, and merges the results with the tail.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,19 +12,18 @@ use crate::fleet::messages::{PeerRequest, PeerResponse};
 use crate::fleet::scans::{Scan, ScanResult, ScanTask, VectorSearch, VisibleRows};
 use crate::index::Corpus;
 use crate::peers::{Member, Peer};
-use crate::query::reply::{Row, SubqueryResult};
+use crate::query::reply::SubqueryResult;
 use crate::query::request::Query;
 use crate::query::totals::{PartialTotals, UnboundTotals};
 use crate::query::{BoundQuery, BoundTotals, Totals};
 use crate::read::aggregate::totals;
-use crate::read::fetch::{self, Winners};
 use crate::read::output::{ScanStats, SubqueryOutput};
 use crate::read::scan::prune::prune_segments;
 use crate::read::scan::tail;
 use crate::read::scan::top::{SegmentTop, from_result};
-use crate::read::search;
+use crate::read::search::{self, Ranking};
 use crate::read::source::{Part, Source, Spread, remote_or_local};
-use crate::read::text::postings::{count_terms, with_global_texts, with_texts};
+use crate::read::text::postings::{count_terms, with_global_texts};
 use crate::read::vector::inputs::NearestQuery;
 use crate::read::vector::rerank::rerank;
 use crate::segment::{VectorIndexReader, leaves_fit};
@@ -34,33 +32,18 @@ use crate::types::AttrId;
 /// A server, and the numbers of its segments.
 type Share = (Member, Vec<usize>);
 
-/// Runs a query, of which `bound` is the bound form, on the servers of the source. Errors and cancel safety: as `search::run`.
-pub(in crate::read) async fn find_rows(
+/// Ranks the rows of a query, of which `bound` is the bound form, on the servers of the source. Errors and cancel safety: as
+/// `search::rank`.
+pub(in crate::read) async fn rank(
     source: &Source,
     query: &Query,
     bound: &Arc<BoundQuery>,
-) -> Result<SubqueryOutput<Vec<Row>>> {
+) -> Result<Ranking> {
     match &source.spread {
         Some(spread) if !probes_at_root(source, spread, bound) => {
-            find_rows_in_shares(source, spread, query, bound).await
+            rank_in_shares(source, spread, query, bound).await
         }
-        _ => search::run(source, bound).await,
-    }
-}
-
-/// Like [`find_rows`], without the attributes.
-#[boxed]
-pub(in crate::read) async fn find_winners(
-    source: &Source,
-    query: &Query,
-    bound: &Arc<BoundQuery>,
-) -> Result<SubqueryOutput<Winners>> {
-    match &source.spread {
-        Some(spread) if !probes_at_root(source, spread, bound) => {
-            let statistics = statistics(source, query, bound).await?;
-            find_in_shares(source, spread, (query, bound), &statistics).await
-        }
-        _ => search::find_winners(&with_texts(source, bound).await?, bound).await,
+        _ => search::rank(source, bound).await,
     }
 }
 
@@ -88,7 +71,7 @@ pub(in crate::read) async fn aggregate(
         (partials.into_iter()).try_for_each(|partial| total.merge_partial(partial))?;
         total.finish()
     };
-    let (result, next) = source.compute.run(merge).await??;
+    let (result, next) = source.context.compute.run(merge).await??;
     Ok(SubqueryOutput {
         result,
         next,
@@ -134,45 +117,20 @@ fn probes_at_root(source: &Source, spread: &Spread, query: &BoundQuery) -> bool 
         .map(VectorIndexReader::index)
         .filter(|index| Some(index.attribute) == attribute);
     spread.shards.includes_this_server()
-        && indexes
-            .any(|index| index.tree.is_some() || leaves_fit(&source.vector_indexes, &source.cache))
+        && indexes.any(|index| {
+            index.tree.is_some() || leaves_fit(&source.vector_indexes, &source.context.cache)
+        })
 }
 
 #[boxed]
-async fn find_rows_in_shares(
+async fn rank_in_shares(
     source: &Source,
     spread: &Spread,
     query: &Query,
     bound: &Arc<BoundQuery>,
-) -> Result<SubqueryOutput<Vec<Row>>> {
+) -> Result<Ranking> {
     let statistics = statistics(source, query, bound).await?;
-    let SubqueryOutput {
-        result: winners,
-        next,
-        stats,
-    } = find_in_shares(source, spread, (query, bound), &statistics).await?;
-    let mut source = Cow::Borrowed(source);
-    if !bound.compute.is_empty() {
-        // Scores and highlights need the postings of the winners.
-        let of_winners = source.with_share(&winners.segments());
-        source.to_mut().texts = with_global_texts(of_winners, bound, &statistics)
-            .await?
-            .texts;
-    }
-    Ok(SubqueryOutput {
-        result: fetch::rows(&source, bound, winners).await?,
-        next,
-        stats,
-    })
-}
-
-async fn find_in_shares(
-    source: &Source,
-    spread: &Spread,
-    (query, bound): (&Query, &Arc<BoundQuery>),
-    statistics: &Arc<[Corpus]>,
-) -> Result<SubqueryOutput<Winners>> {
-    let (parts, mut stats) = prune_segments(source, bound.filter.as_ref());
+    let (parts, stats) = prune_segments(source, bound.filter.as_ref());
     let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
     let (attribute, indexes) = (indexed_attribute(bound), source.vector_indexes.iter());
     let indexes = indexes.filter(|reader| Some(reader.index().attribute) == attribute);
@@ -181,10 +139,10 @@ async fn find_in_shares(
         if bound.texts.is_empty() {
             return tail::scan(source, bound, f64::INFINITY).await;
         }
-        let tail = with_global_texts(source.with_share(&[]), bound, statistics).await?;
+        let tail = with_global_texts(source.with_share(&[]), bound, &statistics).await?;
         tail::scan(&tail, bound, f64::INFINITY).await
     };
-    let task = rows_task(query, bound, statistics);
+    let task = rows_task(query, bound, &statistics);
     let (results, tail_top) = try_join(run_shares(source, spread, &shares, task), in_tail).await?;
     let (mut tops, mut candidates) = (Vec::new(), Vec::new());
     for (result, (_, numbers)) in results.into_iter().zip(&shares) {
@@ -202,12 +160,7 @@ async fn find_in_shares(
         };
         tops.extend(rerank(&parts, candidates, nearest).await?);
     }
-    let (winners, next) = search::merge(source, bound, tail_top, tops, &mut stats).await?;
-    Ok(SubqueryOutput {
-        result: winners,
-        next,
-        stats,
-    })
+    Ok(Ranking::new(source.clone(), bound, tail_top, tops, stats).scored_by_shards(statistics))
 }
 
 /// The task that finds the best rows of a share.
@@ -343,8 +296,8 @@ async fn call_leaf(
                 .map(|(position, mask)| VisibleRows::new(mask, missing_masks.contains(&position)))
                 .collect(),
             schema: (!matches!(task, ScanTask::Nearest(_))).then(|| Arc::clone(&source.schema)),
-            plan: source.plan,
-            miss_rate: source.miss_rate,
+            plan: source.context.plan,
+            miss_rate: source.context.miss_rate,
             task: task.clone(),
         }))
     };

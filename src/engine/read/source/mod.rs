@@ -1,9 +1,10 @@
 //! The input of a query: the tail, the segments and their visible rows, all from one state.
 //!
 //! Owns: the data that the steps of a read share. Must not know: how any of it is loaded or searched. Read `Source` first, then
-//! `part.rs`.
+//! `context.rs` and `part.rs`.
 
 mod address;
+mod context;
 mod part;
 mod spread;
 mod tail_rows;
@@ -11,29 +12,22 @@ mod texts;
 
 use std::sync::Arc;
 
-use tokio::sync::SetOnce;
-
-use self::part::add_work;
-use super::index_fallback::UnreadableIndexes;
-use super::warmup::WarmupQueue;
 use crate::ThreadSafe;
 use crate::filter::RowMask;
 use crate::index::Corpus;
 use crate::index::tenants::Tenants;
 use crate::lsm::TailView;
-use crate::namespace::{NodeState, RecallFloor, View, Visibility};
+use crate::namespace::{NodeState, View, Visibility};
 use crate::query::plan::Plan;
 use crate::query::reply::Row;
 use crate::query::search::synonyms::Thesaurus;
-use crate::runtime::ComputePool;
 use crate::segment::{SegmentReader, VectorIndexReader};
-use crate::store::cache::{BlockCache, Purpose, ScanShare};
+use crate::store::cache::{Purpose, ScanShare};
 use crate::types::NamespaceSchema;
-use crate::types::lock::Mutex;
 use crate::types::system::Cutoffs;
-use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
 pub(super) use self::address::{CandidateRow, PartId, RowAddress};
+pub(super) use self::context::ReadContext;
 pub(super) use self::part::{DeferredRanges, Part, divide_cache_budget, find_part};
 pub(super) use self::spread::{Spread, remote_or_local};
 pub(super) use self::tail_rows::TailRows;
@@ -56,23 +50,10 @@ pub(crate) struct Source {
     pub(crate) vector_indexes: Arc<[VectorIndexReader]>,
     /// The visible rows of each segment.
     pub(crate) live_masks: Arc<[Arc<RowMask>]>,
-    pub(crate) compute: Arc<ComputePool>,
-    pub(crate) cache: Arc<BlockCache>,
-    /// The requested plan, used if applicable.
-    pub(crate) plan: Option<Plan>,
-    /// The share of the nearest rows that searches by codes may miss.
-    pub(super) miss_rate: f64,
-    pub(super) recall_floor: Arc<RecallFloor>,
-    /// Indexes that this read found unreadable.
-    pub(crate) unreadable: Arc<UnreadableIndexes>,
-    /// Warm-up jobs for frequently searched vectors.
-    pub(super) warmup: Arc<WarmupQueue>,
     /// Posting lists and scorers of text clauses, once loaded.
     pub(super) texts: Option<Arc<Texts>>,
     /// The synonyms of the namespace, if the request has a search box.
     pub(super) thesaurus: Option<Arc<Thesaurus>>,
-    /// Set once the rows of a search box are ranked, and before they are fetched: whether any has all its words.
-    pub(super) has_full_match: Option<Arc<SetOnce<bool>>>,
     /// The servers that share the work; `None` if this one does it all.
     pub(super) spread: Option<Arc<Spread>>,
     /// The name that its rows carry, in a query over several namespaces.
@@ -83,10 +64,7 @@ pub(crate) struct Source {
     pub(super) statistics: Option<Arc<[Corpus]>>,
     /// The numbers of the segments to read, ascending; `None` for all.
     pub(super) share: Option<Arc<[usize]>>,
-    /// Bytes that its scans may bring into the cache.
-    pub(super) scan_bytes: u64,
-    /// The work of vector searches; set if result rows carry explanations.
-    pub(super) work: Option<Arc<Mutex<SearchWork>>>,
+    pub(super) context: Arc<ReadContext>,
 }
 
 impl Source {
@@ -104,41 +82,32 @@ impl Source {
             segments: Arc::clone(&view.segments),
             vector_indexes: Arc::clone(&view.vector_indexes),
             live_masks: visibility.segments,
-            compute: Arc::clone(&shared.compute),
-            cache: Arc::clone(&shared.cache),
-            plan: None,
-            miss_rate: DEFAULT_MISS_RATE,
-            recall_floor: Arc::clone(&shared.query_state.recall_floor),
-            unreadable: Arc::default(),
-            warmup: Arc::default(),
             texts: None,
             thesaurus: None,
-            has_full_match: None,
             spread: None,
             name: None,
             others: Arc::default(),
             statistics: None,
             share: None,
-            scan_bytes: shared.cache.scan_bytes(),
-            work: None,
+            context: Arc::new(ReadContext::new(shared)),
         }
     }
 
     /// Sets the plan to use if applicable.
     pub(super) fn with_plan(mut self, plan: Option<Plan>) -> Self {
-        self.plan = plan;
+        Arc::make_mut(&mut self.context).plan = plan;
         self
     }
 
-    /// Sets the average recall that vector searches aim for.
-    pub(super) fn with_target_recall(mut self, target: Option<f64>) -> Self {
-        self.miss_rate = target.map_or(DEFAULT_MISS_RATE, |target| 1.0 - target);
+    /// Sets the share of the nearest rows that searches by codes may miss.
+    pub(super) fn with_miss_rate(mut self, miss_rate: f64) -> Self {
+        Arc::make_mut(&mut self.context).miss_rate = miss_rate;
         self
     }
 
     /// Sets whether result rows carry explanations, and restarts the count of work.
     pub(super) fn with_explanations(mut self, should_explain: bool) -> Self {
-        self.work = should_explain.then(Arc::default);
+        Arc::make_mut(&mut self.context).work = should_explain.then(Arc::default);
         if !self.others.is_empty() {
             let others = self.others.iter().cloned();
             self.others = others
@@ -177,8 +146,11 @@ impl Source {
         Self {
             segments: segments.collect(),
             spread: None,
-            scan_bytes: 0,
-            work: None,
+            context: Arc::new(ReadContext {
+                scan_bytes: 0,
+                work: None,
+                ..ReadContext::clone(&self.context)
+            }),
             ..self.clone()
         }
     }
@@ -217,22 +189,11 @@ impl Source {
                 reader: reader.clone(),
                 live_mask: Arc::clone(live_mask),
                 deferred_ranges: None,
-                scan: Purpose::Scan(ScanShare::new(self.scan_bytes)),
-                plan: self.plan,
-                miss_rate: self.miss_rate,
-                recall_floor: Arc::clone(&self.recall_floor),
-                unreadable: Arc::clone(&self.unreadable),
-                warmup: Arc::clone(&self.warmup),
+                scan: Purpose::Scan(ScanShare::new(self.context.scan_bytes)),
                 texts: self.texts.clone(),
-                work: self.work.clone(),
-                compute: Arc::clone(&self.compute),
+                context: Arc::clone(&self.context),
             })
             .collect()
-    }
-
-    /// Counts the work of a vector search in the tail, for explanations.
-    pub(super) fn count_work(&self, work: SearchWork) {
-        add_work(self.work.as_ref(), work);
     }
 
     /// Rows that are visible, in the tail and in segments.

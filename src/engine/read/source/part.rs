@@ -2,22 +2,16 @@
 
 use std::sync::Arc;
 
+use super::context::ReadContext;
 use super::texts::Texts;
 use crate::ThreadSafe;
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::RangeFilter;
-use crate::namespace::RecallFloor;
-use crate::query::plan::Plan;
-use crate::read::index_fallback::UnreadableIndexes;
-use crate::read::warmup::WarmupQueue;
-use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
 use crate::store::cache::{Purpose, ScanShare};
 use crate::telemetry::Span;
 use crate::types::AttrId;
-use crate::types::lock::Mutex;
-use crate::vector::ivf::SearchWork;
 
 /// A segment of a source.
 #[derive(Debug, Clone, ThreadSafe)]
@@ -29,16 +23,8 @@ pub(in crate::read) struct Part {
     /// The part of a vector search's filter that `live_mask` does not reflect yet.
     pub(in crate::read) deferred_ranges: Option<Arc<DeferredRanges>>,
     pub(in crate::read) scan: Purpose,
-    /// The requested plan, used if applicable.
-    pub(in crate::read) plan: Option<Plan>,
-    /// The share of the nearest rows that a search by codes may miss.
-    pub(super) miss_rate: f64,
-    pub(super) recall_floor: Arc<RecallFloor>,
-    pub(in crate::read) unreadable: Arc<UnreadableIndexes>,
-    pub(in crate::read) warmup: Arc<WarmupQueue>,
     pub(in crate::read) texts: Option<Arc<Texts>>,
-    pub(super) work: Option<Arc<Mutex<SearchWork>>>,
-    pub(in crate::read) compute: Arc<ComputePool>,
+    pub(in crate::read) context: Arc<ReadContext>,
 }
 
 /// Ranges that are tested only on the rows that a search comes near.
@@ -49,19 +35,7 @@ pub(in crate::read) struct DeferredRanges {
     pub(in crate::read) share: f64,
 }
 
-/// Adds `work` to the total, if one is kept.
-pub(super) fn add_work(total: Option<&Arc<Mutex<SearchWork>>>, work: SearchWork) {
-    if let Some(total) = total {
-        total.lock().add(work);
-    }
-}
-
 impl Part {
-    /// Counts the work of a vector search, for explanations.
-    pub(in crate::read) fn count_work(&self, work: SearchWork) {
-        add_work(self.work.as_ref(), work);
-    }
-
     /// Starts the span of a search in this segment.
     pub(in crate::read) fn span(&self) -> Span {
         let span = Span::child("search.segment");
@@ -72,14 +46,18 @@ impl Part {
     /// The target miss rate for an approximate search on `attr`.
     pub(in crate::read) fn miss_rate(&self, attr: AttrId) -> f64 {
         let index = self.reader.segment().index.hash;
-        self.recall_floor
-            .target_miss_rate((index, attr), self.miss_rate)
+        let context = &self.context;
+        context
+            .recall_floor
+            .target_miss_rate((index, attr), context.miss_rate)
     }
 
     /// Unwraps a read of the index file; `None` if the file is unreadable and the caller should scan the documents instead.
     /// Errors: the read's, if the documents are no substitute or are too many.
     pub(in crate::read) fn or_fall_back<T>(&self, read: Result<T>) -> Result<Option<T>> {
-        self.unreadable.or_fall_back(self.reader.segment(), read)
+        self.context
+            .unreadable
+            .or_fall_back(self.reader.segment(), read)
     }
 }
 

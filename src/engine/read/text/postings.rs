@@ -181,7 +181,7 @@ async fn load_clause(source: Source, text: Arc<TextClause>) -> Result<Clause> {
             segments,
         })
     };
-    source.compute.run_sized(n_bytes, gather).await?
+    source.context.compute.run_sized(n_bytes, gather).await?
 }
 
 async fn segment_postings(part: Part, clause: Arc<TextClause>) -> Result<(usize, Postings)> {
@@ -207,12 +207,12 @@ pub(super) async fn read_postings(part: &Part, clause: &TextClause) -> Result<Po
 
 /// Collects the posting lists and corpus statistics of the tail's chunks, in parallel.
 async fn tail_postings(source: Source, text: Arc<TextClause>) -> Result<(Vec<Postings>, Corpus)> {
-    let parts = split_among_threads(&source.tail, source.compute.n_threads());
+    let parts = split_among_threads(&source.tail, source.context.compute.n_threads());
     let n_bytes = source.tail.memory_bytes / parts.len().max(1) as u64;
     let jobs = parts.into_iter().map(|part| {
         let (scanned_source, text) = (source.clone(), Arc::clone(&text));
         let collect = move || chunk_postings(&scanned_source, part, &text);
-        source.compute.run_sized(n_bytes, collect)
+        source.context.compute.run_sized(n_bytes, collect)
     });
     let (mut postings, mut corpus) = (Vec::new(), Corpus::default());
     for part in future::try_join_all(jobs).await? {

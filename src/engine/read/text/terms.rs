@@ -160,6 +160,7 @@ impl<'a> MemberTerms<'a> {
         let count_in_tail = move || count_in_tail(&source, &tail_clause, &tail_terms);
         let in_tail = self
             .source
+            .context
             .compute
             .run_sized(self.source.tail.memory_bytes, count_in_tail);
         let (in_segments, in_tail) = future::try_join(in_segments, in_tail).await?;
@@ -203,7 +204,8 @@ impl<'a> MemberTerms<'a> {
                 future::join(Box::pin(read_postings(&part, clause)), fetch_positions).await;
             let postings = postings?;
             let n_bytes = postings.bytes_to_count(&live_mask);
-            part.compute
+            part.context
+                .compute
                 .run_sized(n_bytes, move || postings.count_with_prefix(&live_mask))
                 .await?
         };
@@ -239,18 +241,22 @@ impl<'a> MemberTerms<'a> {
             .buffered(SEGMENT_CONCURRENCY)
             .try_concat();
         let tail = self.source.tail.clone();
-        let in_tail = self.source.compute.run_sized(tail.memory_bytes, move || {
-            let chunks = tail.chunks.iter();
-            let terms = chunks.map(|chunk| {
-                let text = ChunkText::of(chunk, attr, analysis)?;
-                let other_spellings = text.other_spellings.iter().filter(|term| keep(term));
-                match &prefixes {
-                    Some(prefixes) => text.index.terms(prefixes, &*keep),
-                    None => Ok(other_spellings.cloned().collect()),
-                }
+        let in_tail = self
+            .source
+            .context
+            .compute
+            .run_sized(tail.memory_bytes, move || {
+                let chunks = tail.chunks.iter();
+                let terms = chunks.map(|chunk| {
+                    let text = ChunkText::of(chunk, attr, analysis)?;
+                    let other_spellings = text.other_spellings.iter().filter(|term| keep(term));
+                    match &prefixes {
+                        Some(prefixes) => text.index.terms(prefixes, &*keep),
+                        None => Ok(other_spellings.cloned().collect()),
+                    }
+                });
+                terms.collect::<Result<Vec<_>>>()
             });
-            terms.collect::<Result<Vec<_>>>()
-        });
         let (mut terms, tail_terms) = future::try_join(in_segments, in_tail).await?;
         terms.extend(tail_terms?.into_iter().flatten());
         Ok(terms)
@@ -279,7 +285,7 @@ impl<'a> MemberTerms<'a> {
             }
             let index = Box::pin(reader.text_of_documents(attr, analysis)).await?;
             let scan = move || index.terms(&or_all(prefixes), &*keep);
-            part.compute.run(scan).await?
+            part.context.compute.run(scan).await?
         };
         let terms = terms.await;
         terms.map_err(|error| with_segment_context(error, reader.segment()))

@@ -111,7 +111,7 @@ async fn correct_word(source: &Source, word: &Word, frequency: u64) -> Result<Op
         }
         by_analysis
     };
-    let neighbours = source.compute.run(analyze).await?;
+    let neighbours = source.context.compute.run(analyze).await?;
     let lookups: Vec<_> = word
         .terms
         .iter()

@@ -43,7 +43,7 @@ async fn compare_all(part: &Part, nearest: NearestQuery<'_>) -> Result<TopK<u32,
     let (mask, k) = (&part.live_mask, nearest.k);
     let query = PreparedQuery::new(nearest.metric, nearest.vector);
     let n_rows = mask.count();
-    part.count_work(SearchWork::exact(n_rows));
+    part.context.count_work(SearchWork::exact(n_rows));
     if n_rows <= ROWS_LOOKED_UP_MAX && is_sparse(n_rows, mask.len()) {
         // A segment's row count fits in a u32.
         let rows: Vec<u32> = mask.iter().map(|row| row as u32).collect();
@@ -128,7 +128,7 @@ pub(super) async fn rerank_locally(
         let Some(part) = find_part(parts, same_segment[0].segment) else {
             continue;
         };
-        part.count_work(SearchWork::exact(rows.len()));
+        part.context.count_work(SearchWork::exact(rows.len()));
         match part.reader.resident_vectors(nearest.attribute) {
             Some(vectors) if candidates.len() * vectors.row_bytes() <= RERANKED_IN_PLACE_BYTES => {
                 rows.iter()
@@ -144,7 +144,7 @@ pub(super) async fn rerank_locally(
                 rows.sort_unstable();
                 if let Some(load) = part.reader.record_vector_reads(rows.len()) {
                     let job = WarmupJob::Rows(part.reader.clone(), nearest.attribute, load);
-                    part.warmup.schedule(job);
+                    part.context.warmup.schedule(job);
                 }
                 let cached =
                     is_small.then(|| part.reader.cached_row_vectors(nearest.attribute, rows));
@@ -239,7 +239,7 @@ async fn compare_rows(
     };
     let (n_bytes, query, count) = (vectors.bytes(), query.clone(), nearest.k);
     let compare = move || nearest_among(&query, &vectors, count);
-    part.compute.run_sized(n_bytes, compare).await
+    part.context.compute.run_sized(n_bytes, compare).await
 }
 
 fn nearest_among(query: &PreparedQuery, vectors: &RowVectors, k: usize) -> TopK<u32, f64> {

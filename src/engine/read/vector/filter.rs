@@ -41,7 +41,7 @@ fn resident_ranges(
         && let Some(load) = part.reader.record_column_scan()
     {
         let job = WarmupJob::Columns(part.reader.clone(), ranges, load);
-        part.warmup.schedule(job);
+        part.context.warmup.schedule(job);
     }
     Some((range_filter?, residual_filter))
 }
@@ -66,7 +66,11 @@ async fn filter_by_ranges(
     let live_mask = Arc::clone(&part.live_mask);
     let list_matches = move || Arc::new(ranges.narrow(&live_mask));
     let job_bytes = n_tested as u64 * TESTED_ROW_BYTES;
-    part.live_mask = part.compute.run_sized(job_bytes, list_matches).await?;
+    part.live_mask = part
+        .context
+        .compute
+        .run_sized(job_bytes, list_matches)
+        .await?;
     if let Some(residual) = residual {
         part.live_mask = Arc::new(matching_rows(&part, &residual).await?);
     }

@@ -96,13 +96,22 @@ struct MissingLeaves {
     n_before: usize,
 }
 
-/// The indexes that are probed and have vectors, with their leaves.
+/// Finds the open form of an index.
+pub(super) fn find_open<'a>(
+    indexes: &'a [OpenVectorIndex],
+    reader: &VectorIndexReader,
+) -> Option<&'a OpenVectorIndex> {
+    let is_same = |index: &&OpenVectorIndex| index.reader.index().key() == reader.index().key();
+    indexes.iter().find(is_same)
+}
+
+/// The indexes that are probed, open and have vectors, with their leaves.
 fn probed_indexes<'a>(
     indexes: &'a [OpenVectorIndex],
-    probes: &'a [IndexProbe],
-) -> Vec<(&'a OpenVectorIndex, &'a Arc<Leaves>, &'a IndexProbe)> {
-    let with_leaves = |probe: &'a IndexProbe| {
-        let index = &indexes[probe.index];
+    probes: &'a [IndexProbe<'a>],
+) -> Vec<(&'a OpenVectorIndex, &'a Arc<Leaves>, &'a IndexProbe<'a>)> {
+    let with_leaves = |probe: &'a IndexProbe<'a>| {
+        let index = find_open(indexes, probe.reader)?;
         Some((index, index.leaves.as_ref()?, probe))
     };
     probes.iter().filter_map(with_leaves).collect()
@@ -113,7 +122,7 @@ fn probed_indexes<'a>(
 /// Errors: from the readers, naming the file of the index or the segment. Cancel safe.
 pub(super) async fn search(
     indexes: &[OpenVectorIndex],
-    probes: &[IndexProbe],
+    probes: &[IndexProbe<'_>],
     parts: &[Part],
     nearest: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
@@ -156,7 +165,7 @@ pub(super) async fn search(
     let all_fit = leaf_bytes.sum::<u64>()
         <= resident_leaf_bytes_max(first_part.reader.cache(), nearest.is_share);
     for (position, ((index, ..), scanned)) in probed.iter().zip(&scan.indexes).enumerate() {
-        first_part.count_work(scan.search.work(position));
+        first_part.context.count_work(scan.search.work(position));
         if scanned.memory_hit_bytes > 0 {
             first_part.reader.count_codes(scanned.memory_hit_bytes);
         }
@@ -166,7 +175,7 @@ pub(super) async fn search(
             && let Some(load) = index.reader.record_leaf_reads(scanned.scanned_bytes)
         {
             let job = WarmupJob::Leaves(index.reader.clone(), load);
-            first_part.warmup.schedule(job);
+            first_part.context.warmup.schedule(job);
         }
     }
     let locate = |(position, row_number): (usize, u32)| {
@@ -191,25 +200,22 @@ fn is_shared(index: &OpenVectorIndex, cache: &BlockCache, nearest: NearestQuery<
         && !leaves_fit(std::slice::from_ref(&index.reader), cache)
 }
 
-/// Counts a search that has scanned the segments' codes for want of the leaves of some of `all_readers`, so that a few such searches
-/// have these loaded.
+/// Counts a search that scans the segments' codes for want of the leaves of `cold_readers`, so that a few such searches have these
+/// leaves loaded, if those of `all_readers` fit.
 pub(super) fn record_spared_search(
-    readers: Vec<&VectorIndexReader>,
+    source: &Source,
+    cold_readers: &[&VectorIndexReader],
     all_readers: &[&VectorIndexReader],
-    part: &Part,
     nearest: NearestQuery<'_>,
 ) {
-    let leaf_bytes = || {
-        all_readers
-            .iter()
-            .map(|reader| reader.leaf_bytes())
-            .sum::<u64>()
-    };
-    for reader in readers {
-        if leaf_bytes() <= resident_leaf_bytes_max(part.reader.cache(), nearest.is_share)
+    let context = &source.context;
+    for &reader in cold_readers {
+        let leaf_bytes = all_readers.iter().map(|reader| reader.leaf_bytes());
+        if leaf_bytes.sum::<u64>() <= resident_leaf_bytes_max(&context.cache, nearest.is_share)
             && let Some(load) = reader.record_leaf_reads(reader.scan_code_bytes())
         {
-            part.warmup
+            context
+                .warmup
                 .schedule(WarmupJob::Leaves(reader.clone(), load));
         }
     }
@@ -220,22 +226,25 @@ pub(super) fn record_spared_search(
 pub(super) async fn prefetch(
     source: &Source,
     indexes: &[OpenVectorIndex],
-    probes: &[IndexProbe],
+    probes: &[IndexProbe<'_>],
     nearest: NearestQuery<'_>,
 ) {
-    if source.scan_bytes < probes.iter().map(read_ahead_bytes_max).sum() {
+    if source.context.scan_bytes < probes.iter().map(read_ahead_bytes_max).sum() {
         return;
     }
     let probed = probed_indexes(indexes, probes);
     let directories = probed.iter().map(|(_, leaves, _)| leaves.directory());
-    let (directories, miss_rate) = (directories.cloned().collect::<Vec<_>>(), source.miss_rate);
+    let (directories, miss_rate) = (
+        directories.cloned().collect::<Vec<_>>(),
+        source.context.miss_rate,
+    );
     let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
     let mut reads = Vec::new();
     for (position, (index, leaves, probe)) in probed.into_iter().enumerate() {
         let read_ahead = ReadAhead::new(leaves.directory(), probe, miss_rate);
         let pages = read_ahead.pages(&mut search, position, 0);
         if index.reader.load_pages(leaves, pages).await.is_err()
-            || is_shared(index, &source.cache, nearest)
+            || is_shared(index, &source.context.cache, nearest)
         {
             continue;
         }
@@ -282,7 +291,7 @@ async fn complete(mut scan: LeafScan, part: &Part, spread: Option<&Spread>) -> R
         let advance = move || (scan.advance(max_bytes), scan);
         let job_bytes = if is_inline { 0 } else { u64::MAX };
         let pause;
-        (pause, scan) = part.compute.run_sized(job_bytes, advance).await?;
+        (pause, scan) = part.context.compute.run_sized(job_bytes, advance).await?;
         match pause {
             Pause::Complete => return Ok(scan),
             Pause::OverBudget => is_inline = false,
@@ -365,7 +374,7 @@ impl ScannedIndex {
     fn new(
         index: &OpenVectorIndex,
         leaves: &Arc<Leaves>,
-        probe: &IndexProbe,
+        probe: &IndexProbe<'_>,
         parts: &[Part],
         miss_rate: f64,
     ) -> Self {

@@ -1,6 +1,7 @@
 //! Nearest-neighbour search in segments: in the vector indexes that span them, by each segment's clusters or its tenants' codes, or exact.
 //!
-//! Owns: the choice among these, and when to schedule a warm-up. Must not know: the tail. Read `plan.rs` first, then `search.rs`.
+//! Owns: the choice among these, and when to schedule a warm-up. Must not know: the tail. Read `plan.rs` first, then `search.rs`
+//! and `strategy.rs`.
 //!
 //! Codes only select candidates. These are re-ranked by their full vectors, so every returned distance is exact.
 
@@ -14,4 +15,5 @@ pub(super) mod rerank;
 pub(super) mod search;
 mod segments;
 mod shared_leaves;
+pub(super) mod strategy;
 pub(super) mod tenants;

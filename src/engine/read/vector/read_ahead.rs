@@ -18,7 +18,7 @@ pub(in crate::read) fn read_ahead_leaves(n_probes: usize) -> usize {
 }
 
 /// Maximum bytes of an index's leaves that are read ahead at a time.
-pub(in crate::read) fn read_ahead_bytes_max(probe: &IndexProbe) -> u64 {
+pub(in crate::read) fn read_ahead_bytes_max(probe: &IndexProbe<'_>) -> u64 {
     (READ_AHEAD_BYTES_MAX as f64 * probe.depth) as u64
 }
 
@@ -32,7 +32,7 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    pub(super) fn new(index: &LeafIndex, probe: &IndexProbe, miss_rate: f64) -> Self {
+    pub(super) fn new(index: &LeafIndex, probe: &IndexProbe<'_>, miss_rate: f64) -> Self {
         Self {
             typical_probes: probe.typical_probes(index, miss_rate),
             max_bytes: read_ahead_bytes_max(probe),

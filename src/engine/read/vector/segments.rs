@@ -8,8 +8,10 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::exact::compare_part;
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
-use super::plan::{CodesPlace, Strategy, codes_spare_reads};
 use super::rerank::rerank;
+use super::strategy::{
+    CodesPlace, SCAN_CANDIDATES_PER_RESULT, SegmentSearch, Strategy, codes_spare_reads,
+};
 use crate::boxed;
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
@@ -36,12 +38,6 @@ const MANY_SEGMENTS: usize = 32;
 /// The codes that a search may load before it runs: about half a second.
 const LOADED_AT_ONCE_BYTES_MAX: u64 = 512 << 20;
 
-/// The size of its codes from which the first search of a remote segment beside a vector index reads only the scan codes, a quarter
-/// of them. Such a segment holds few of the nearest rows, yet a search probes most of it.
-const SKIPPED_CODES_BYTES_MIN: u64 = 4 << 20;
-/// Candidates for each wanted row that such a search reranks.
-const SCAN_CANDIDATES_PER_RESULT: usize = 10;
-
 /// A segment whose matching rows are to be searched by their codes.
 #[derive(Debug, Clone)]
 struct ClusteredPart {
@@ -50,16 +46,9 @@ struct ClusteredPart {
     /// The segment's codes, if fully resident.
     codes: Arc<ResidentCodes>,
     strategy: Strategy,
-    skips_row_codes: bool,
 }
 
-impl ClusteredPart {
-    fn reads_row_codes(&self) -> bool {
-        self.strategy != Strategy::ScanCodes && !self.skips_row_codes
-    }
-}
-
-/// Finds the nearest rows in segments, which are ascending. With `is_beside_index`, a vector index has most rows of the search.
+/// Finds the nearest rows in segments, which are ascending. `is_beside_index` is that of the plan.
 ///
 /// Errors: from the readers, naming the segment. Cancel safe.
 #[boxed]
@@ -78,22 +67,18 @@ pub(super) async fn search(
             by_vectors.push(part.clone());
             continue;
         };
-        let (codes, matching) = (
-            part.reader.resident_codes(nearest.attribute),
-            part.live_mask.count(),
-        );
-        let place = CodesPlace::of(&part.reader, nearest.attribute);
-        let strategy = Strategy::choose(&clusters, matching, nearest.k, place);
+        let matching = part.live_mask.count();
+        let search = SegmentSearch {
+            n_matches: matching,
+            k: nearest.k,
+            place: CodesPlace::of(&part.reader, nearest.attribute),
+            is_beside_index,
+        };
         let segment = ClusteredPart {
-            strategy,
-            skips_row_codes: is_beside_index
-                && strategy == Strategy::ProbeClusters
-                && place == CodesPlace::RemoteStore
-                && codes.is_untouched()
-                && clusters.codes_bytes() >= SKIPPED_CODES_BYTES_MIN,
+            strategy: Strategy::choose(&clusters, search),
+            codes: part.reader.resident_codes(nearest.attribute),
             part: part.clone(),
             clusters,
-            codes,
         };
         if segment.strategy != Strategy::ExactScan {
             by_codes.push(segment);
@@ -231,7 +216,7 @@ async fn search_by_codes(
     let targets = indexed.iter().map(|segment| {
         let miss_rate = segment.part.miss_rate(nearest.attribute);
         let mut query = CodeQuery::new(&segment.clusters.space, &vector);
-        if !segment.reads_row_codes() {
+        if !segment.strategy.reads_row_codes() {
             query = query.without_row_codes(&segment.clusters.space);
         }
         SearchTarget {
@@ -289,10 +274,10 @@ async fn search_by_codes(
         }
     }
     record_reads(indexed, &read_bytes, nearest.attribute);
-    indexed[0].part.count_work(search.work());
+    indexed[0].part.context.count_work(search.work());
     let mut n_unrefined = 0;
     let candidates = search.finish().into_iter().filter(|candidate| {
-        let is_unrefined = indexed[candidate.index as usize].skips_row_codes;
+        let is_unrefined = indexed[candidate.index as usize].strategy == Strategy::ProbeScanCodes;
         n_unrefined += usize::from(is_unrefined);
         !is_unrefined || n_unrefined <= SCAN_CANDIDATES_PER_RESULT * nearest.k
     });
@@ -312,7 +297,7 @@ fn record_reads(indexed: &[ClusteredPart], read_bytes: &[u64], attribute: AttrId
             part.reader.count_codes(*n_bytes);
         } else if segment.codes.note_fetched(*n_bytes, clusters) {
             let job = WarmupJob::Codes(part.reader.clone(), attribute, Arc::clone(clusters));
-            part.warmup.schedule(job);
+            part.context.warmup.schedule(job);
         }
     }
 }
@@ -426,7 +411,7 @@ async fn probe_clusters(
         }
         search
     };
-    let compute = &indexed[0].part.compute;
+    let compute = &indexed[0].part.context.compute;
     match n_bytes <= INLINE_SCAN_BYTES {
         true => compute.run_sized(0, scan_clusters).await,
         false => compute.run(scan_clusters).await,
@@ -446,7 +431,11 @@ async fn fetch(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Result<Vec
             }
             let reader = &segment.part.reader;
             let codes = reader
-                .cluster_codes(&segment.clusters, &clusters, segment.reads_row_codes())
+                .cluster_codes(
+                    &segment.clusters,
+                    &clusters,
+                    segment.strategy.reads_row_codes(),
+                )
                 .await;
             codes.map_err(|error| with_segment_context(error, reader.segment()))
         });

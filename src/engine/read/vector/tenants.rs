@@ -7,9 +7,11 @@ use futures::stream::{self, StreamExt};
 
 use super::exact::compare_part;
 use super::inputs::NearestQuery;
+use super::plan::TenantCoverage;
 use super::rerank::rerank;
 use crate::boxed;
 use crate::error::Result;
+use crate::filter::Verdict;
 use crate::format::segment::{TenantCodes, TenantPiece};
 use crate::index::tenants::Tenants;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
@@ -20,8 +22,6 @@ use crate::segment::SegmentReader;
 use crate::vector::ivf::SearchWork;
 use crate::vector::leaves::BlockSearch;
 
-/// Tenants with more bytes of codes are found in a vector index, if they are a large enough share of it.
-const TENANT_BYTES_MAX: u64 = 8 << 20;
 /// Pieces of one segment that are fetched and scanned together: about 2 MiB.
 const BATCH_PIECES: usize = 32;
 
@@ -30,8 +30,7 @@ const BATCH_PIECES: usize = 32;
 pub(in crate::read) struct TenantScan {
     /// Ascending.
     segments: Vec<TenantSegment>,
-    /// Whether every other segment is too small to have codes.
-    is_complete: bool,
+    pub(in crate::read) coverage: TenantCoverage,
 }
 
 #[derive(Debug)]
@@ -42,39 +41,37 @@ struct TenantSegment {
     pieces: Vec<TenantPiece>,
 }
 
-/// The tenants that a search is confined to, by its filter or by its key's.
-pub(in crate::read) fn tenants_of(
-    source: &Source,
-    query: &BoundQuery,
-    nearest: NearestQuery<'_>,
-) -> Option<Tenants> {
-    let named = query
-        .filter
-        .as_ref()
-        .and_then(|filter| Tenants::of(filter, &source.schema));
-    named
-        .or_else(|| source.tenants.clone())
-        .filter(|_| !nearest.exact)
-}
-
 impl TenantScan {
-    /// Finds the codes of some tenants. A segment whose footer is unreadable is left to the search, which reports it.
-    #[boxed]
-    pub(in crate::read) async fn open(
-        parts: Vec<&Part>,
-        tenants: &Tenants,
+    /// Finds the codes of the tenants that an approximate search is confined to, by its filter or by its key's; `None` if it is not.
+    pub(in crate::read) async fn for_query(
+        source: &Source,
+        parts: &[(Part, Verdict)],
+        query: &BoundQuery,
         nearest: NearestQuery<'_>,
-    ) -> Self {
+    ) -> Option<Self> {
+        if nearest.exact {
+            return None;
+        }
+        let filter = query.filter.as_ref();
+        let named = filter.and_then(|filter| Tenants::of(filter, &source.schema));
+        let tenants = named.as_ref().or(source.tenants.as_ref())?;
+        Some(Self::open(parts, tenants, nearest).await)
+    }
+
+    /// A segment whose footer is unreadable is left to the search, which reports it.
+    #[boxed]
+    async fn open(parts: &[(Part, Verdict)], tenants: &Tenants, nearest: NearestQuery<'_>) -> Self {
         let mut reads = Vec::new();
-        for part in &parts {
+        for (part, _) in parts {
             reads.push(part.reader.footer_alone());
         }
         let footers: Vec<_> = stream::iter(reads)
             .buffered(SEGMENT_CONCURRENCY)
             .collect()
             .await;
-        let (mut segments, mut is_complete) = (Vec::new(), true);
-        for (part, footer) in parts.into_iter().zip(footers) {
+        let mut segments = Vec::new();
+        let mut is_complete = true;
+        for ((part, _), footer) in parts.iter().zip(footers) {
             let footer = footer.ok();
             let codes = footer
                 .as_ref()
@@ -94,26 +91,13 @@ impl TenantScan {
                 }
             }
         }
-        Self {
-            segments,
+        let pieces = segments.iter().flat_map(|segment| &segment.pieces);
+        let coverage = TenantCoverage {
+            segments: segments.iter().map(|segment| segment.number).collect(),
+            bytes: pieces.map(|piece| piece.blocks.len() as u64).sum(),
             is_complete,
-        }
-    }
-
-    /// The size of the codes.
-    pub(in crate::read) fn bytes(&self) -> u64 {
-        let pieces = self.segments.iter().flat_map(|segment| &segment.pieces);
-        pieces.map(|piece| piece.blocks.len() as u64).sum()
-    }
-
-    /// Whether the search needs no vector index.
-    pub(in crate::read) fn suffices(&self) -> bool {
-        self.is_complete && self.bytes() <= TENANT_BYTES_MAX
-    }
-
-    /// Whether it has the codes of a segment.
-    pub(in crate::read) fn covers(&self, part: &Part) -> bool {
-        self.segment(part).is_some()
+        };
+        Self { segments, coverage }
     }
 
     fn segment(&self, part: &Part) -> Option<&TenantSegment> {
@@ -194,8 +178,8 @@ impl TenantScan {
                 )
             };
             let n_codes;
-            (n_codes, search) = part.compute.run_sized(n_bytes, scan).await?;
-            part.count_work(SearchWork {
+            (n_codes, search) = part.context.compute.run_sized(n_bytes, scan).await?;
+            part.context.count_work(SearchWork {
                 codes: n_codes,
                 ..SearchWork::default()
             });

@@ -1,0 +1,269 @@
+//! The way to search one segment by its own clusters, which can be chosen only once its directory is open. Pure.
+
+use super::inputs::ROWS_LOOKED_UP_MAX;
+use crate::format::segment::VectorClusters;
+use crate::namespace::{SCANNED_BYTES_MAX, SCANNED_SELECTIVITY_DIVISOR};
+use crate::segment::SegmentReader;
+use crate::store::StoreKind;
+use crate::types::AttrId;
+use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
+
+/// Codes are worth scoring if the matches are at least this many times the wanted rows.
+const CODED_MATCHES_PER_RESULT: usize = 4;
+/// Probing a cluster fetches its row codes too, and so this many times the bytes.
+const PROBE_BYTES_FACTOR: usize = 4;
+/// The cost of a request to a remote store, in bytes.
+const REQUEST_BYTES: u64 = 64 << 10;
+/// The size of a segment's codes from which [`Strategy::ProbeScanCodes`] pays.
+const SKIPPED_CODES_BYTES_MIN: u64 = 4 << 20;
+/// Candidates for each wanted row that this strategy reranks.
+pub(in crate::read) const SCAN_CANDIDATES_PER_RESULT: usize = 10;
+
+/// The strategy for finding the nearest matching rows in one clustered segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::read) enum Strategy {
+    /// Compare full vectors: so few rows match that codes would save nothing.
+    ExactScan,
+    /// Score the code of each matching row.
+    CodesByRow,
+    /// Scan the codes of the clusters near the query.
+    ProbeClusters,
+    /// The same without the finer codes, for the first search of a remote segment beside a vector index. Such a segment holds few of
+    /// the nearest rows, yet a search probes most of it.
+    ProbeScanCodes,
+    /// Scan the 1-bit codes of all rows, and no finer ones: a quarter of the bytes, for more candidates.
+    ScanCodes,
+}
+
+/// The place from which a search would read the codes of a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::read) enum CodesPlace {
+    Memory,
+    LocalStore,
+    RemoteStore,
+    /// A remote store, from which no search has fetched any of them yet.
+    UntouchedRemoteStore,
+}
+
+impl CodesPlace {
+    /// The place of an attribute's codes now.
+    pub(in crate::read) fn of(reader: &SegmentReader, attribute: AttrId) -> Self {
+        let codes = reader.resident_codes(attribute);
+        match Self::while_cold(reader) {
+            _ if codes.is_whole() => Self::Memory,
+            Self::UntouchedRemoteStore if !codes.is_untouched() => Self::RemoteStore,
+            place => place,
+        }
+    }
+
+    /// Their place before the first search.
+    pub(in crate::read) fn while_cold(reader: &SegmentReader) -> Self {
+        match reader.bucket().kind() {
+            StoreKind::Http => Self::UntouchedRemoteStore,
+            StoreKind::Local | StoreKind::Memory => Self::LocalStore,
+        }
+    }
+
+    fn is_remote(self) -> bool {
+        matches!(self, Self::RemoteStore | Self::UntouchedRemoteStore)
+    }
+}
+
+/// The search of one segment.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::read) struct SegmentSearch {
+    pub(in crate::read) n_matches: usize,
+    pub(in crate::read) k: usize,
+    pub(in crate::read) place: CodesPlace,
+    /// Whether vector indexes or the codes of tenants have most rows of the query.
+    pub(in crate::read) is_beside_index: bool,
+}
+
+/// The sizes that decide the strategy of one search in a segment.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::read) struct SearchSizes {
+    pub(in crate::read) n_rows: usize,
+    pub(in crate::read) n_clusters: usize,
+    /// The clusters that it would probe.
+    pub(in crate::read) n_probes: usize,
+    pub(in crate::read) scan_code_bytes: u64,
+    /// The size of the scan codes and the finer ones together.
+    pub(in crate::read) code_bytes: u64,
+}
+
+impl Strategy {
+    /// Chooses the strategy for a segment with these clusters.
+    pub(in crate::read) fn choose(vector_clusters: &VectorClusters, search: SegmentSearch) -> Self {
+        let clusters = &vector_clusters.clusters;
+        let [scan_codes, _] = vector_clusters.codes();
+        let sizes = SearchSizes {
+            n_rows: clusters.rows(),
+            n_clusters: clusters.len(),
+            n_probes: clusters.clusters_near_matching(
+                search.k,
+                search.n_matches,
+                DEFAULT_MISS_RATE,
+            ),
+            scan_code_bytes: scan_codes.end - scan_codes.start,
+            code_bytes: vector_clusters.codes_bytes(),
+        };
+        Self::for_sizes(sizes, search)
+    }
+
+    /// Like [`Self::choose`], for a segment whose clusters need not be open.
+    pub(in crate::read) fn for_sizes(sizes: SearchSizes, search: SegmentSearch) -> Self {
+        let SegmentSearch {
+            n_matches,
+            k,
+            place,
+            is_beside_index,
+        } = search;
+        let is_probed = !Clusters::is_few_for(sizes.n_probes, n_matches, k);
+        // Few probes are predicted for clumped rows, but matches in far clumps would take round after round.
+        let are_probes_cheaper = is_probed
+            && sizes.scan_code_bytes > SCANNED_BYTES_MAX
+            && PROBE_BYTES_FACTOR * sizes.n_probes < sizes.n_clusters;
+        if place.is_remote()
+            && n_matches * SCANNED_SELECTIVITY_DIVISOR < sizes.n_rows
+            && !are_probes_cheaper
+        {
+            let are_vectors_cheaper = n_matches as u64 * REQUEST_BYTES <= sizes.scan_code_bytes;
+            if (are_vectors_cheaper || n_matches <= k) && n_matches <= ROWS_LOOKED_UP_MAX {
+                return Self::ExactScan;
+            }
+            return Self::ScanCodes;
+        }
+        if is_probed {
+            if is_beside_index
+                && place == CodesPlace::UntouchedRemoteStore
+                && sizes.code_bytes >= SKIPPED_CODES_BYTES_MIN
+            {
+                return Self::ProbeScanCodes;
+            }
+            return Self::ProbeClusters;
+        }
+        // Fetching the codes of scattered rows takes about as many requests as fetching their vectors.
+        let is_few = n_matches <= k.max(2 * sizes.n_clusters).min(ROWS_LOOKED_UP_MAX);
+        if is_few && !(place == CodesPlace::Memory && codes_spare_reads(n_matches, k)) {
+            Self::ExactScan
+        } else {
+            Self::CodesByRow
+        }
+    }
+
+    /// Whether it reads the finer codes of the rows.
+    pub(in crate::read) fn reads_row_codes(self) -> bool {
+        matches!(self, Self::CodesByRow | Self::ProbeClusters)
+    }
+}
+
+/// Whether codes would rule out most of the `matching` rows in a search for `k`.
+pub(super) fn codes_spare_reads(matching: usize, k: usize) -> bool {
+    matching >= k.max(1).saturating_mul(CODED_MATCHES_PER_RESULT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn search(n_matches: usize, place: CodesPlace) -> SegmentSearch {
+        SegmentSearch {
+            n_matches,
+            k: 10,
+            place,
+            is_beside_index: false,
+        }
+    }
+
+    fn strategy(matching: usize, n_probes: usize, place: CodesPlace) -> Strategy {
+        let sizes = SearchSizes {
+            n_rows: 256_000,
+            n_clusters: 1_000,
+            n_probes,
+            scan_code_bytes: 12 << 20,
+            code_bytes: 48 << 20,
+        };
+        Strategy::for_sizes(sizes, search(matching, place))
+    }
+
+    #[test]
+    fn selective_filter_scores_matches_by_row_codes_once_codes_are_resident() {
+        assert_eq!(
+            strategy(250, 1_000, CodesPlace::LocalStore),
+            Strategy::ExactScan
+        );
+        assert_eq!(
+            strategy(250, 1_000, CodesPlace::Memory),
+            Strategy::CodesByRow
+        );
+        assert_eq!(strategy(20, 1_000, CodesPlace::Memory), Strategy::ExactScan);
+    }
+
+    #[test]
+    fn selective_filter_on_a_remote_store_fetches_a_few_vectors_or_the_scan_codes() {
+        for (matching, n_probes, expected) in [
+            (100, 1_000, Strategy::ExactScan),
+            (250, 1_000, Strategy::ScanCodes),
+            (28_000, 100, Strategy::ScanCodes),
+            (29_000, 500, Strategy::ProbeClusters),
+        ] {
+            let found = strategy(matching, n_probes, CodesPlace::RemoteStore);
+            assert_eq!(found, expected, "{matching} rows, {n_probes} probes");
+        }
+    }
+
+    #[test]
+    fn only_the_first_search_of_a_large_remote_segment_beside_an_index_skips_the_row_codes() {
+        use CodesPlace::{LocalStore, RemoteStore, UntouchedRemoteStore};
+        for (code_bytes, place, is_beside_index, expected) in [
+            (
+                8 << 20,
+                UntouchedRemoteStore,
+                true,
+                Strategy::ProbeScanCodes,
+            ),
+            (2 << 20, UntouchedRemoteStore, true, Strategy::ProbeClusters),
+            (
+                8 << 20,
+                UntouchedRemoteStore,
+                false,
+                Strategy::ProbeClusters,
+            ),
+            (8 << 20, RemoteStore, true, Strategy::ProbeClusters),
+            (8 << 20, LocalStore, true, Strategy::ProbeClusters),
+        ] {
+            let sizes = SearchSizes {
+                n_rows: 50_000,
+                n_clusters: 200,
+                n_probes: 30,
+                scan_code_bytes: code_bytes / 4,
+                code_bytes,
+            };
+            let search = SegmentSearch {
+                is_beside_index,
+                ..search(50_000, place)
+            };
+            assert_eq!(Strategy::for_sizes(sizes, search), expected, "{search:?}");
+        }
+    }
+
+    #[test]
+    fn segment_too_large_for_one_round_trip_is_probed_if_that_fetches_fewer_bytes() {
+        for (n_probes, expected) in [
+            (2_499, Strategy::ProbeClusters),
+            (2_500, Strategy::ScanCodes),
+        ] {
+            let sizes = SearchSizes {
+                n_rows: 2_560_000,
+                n_clusters: 10_000,
+                n_probes,
+                scan_code_bytes: 120 << 20,
+                code_bytes: 480 << 20,
+            };
+            assert_eq!(
+                Strategy::for_sizes(sizes, search(200_000, CodesPlace::RemoteStore)),
+                expected
+            );
+        }
+    }
+}
