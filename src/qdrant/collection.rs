@@ -16,6 +16,7 @@ use crate::types::write::{CreateMode, WriteBatch};
 use crate::types::{NamespaceName, NamespaceSchema, WalSeq, limits};
 use elacsym_api::tenancy::check_result_count;
 use elacsym_api::{Action, Tenant};
+use elacsym_engine::engine::ReadView;
 use elacsym_engine::query::reply::{Row, SubqueryResult};
 use elacsym_engine::query::request::{
     Aggregate, Consistency, Include, Query, QueryRequest, RankBy, Subquery,
@@ -35,8 +36,10 @@ pub(super) struct Collection {
     pub(super) schema: Arc<NamespaceSchema>,
     pub(super) spaces: Vec<Space>,
     pub(super) n_points: u64,
-    /// Reading the schema has proved this position current, so the queries need not do so again.
+    /// The position of the state that the request reads, or of its last write.
     pub(super) seq: WalSeq,
+    /// The state that all queries of a read see. A request that writes holds none, and sees at least `seq`.
+    view: Option<ReadView>,
     pub(super) memory: SharedMemory,
     calls: Mutex<CallCount>,
 }
@@ -59,9 +62,9 @@ pub(super) fn not_found(name: &NamespaceName) -> Error {
 impl Collection {
     /// Reads the schema; `None` if there is none. Errors: `InvalidRequest` for a namespace of another API.
     pub(super) async fn find(tenant: &Tenant) -> Result<Option<Self>> {
-        let description = match tenant.describe().await {
+        let (description, view) = match tenant.read_view().await {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            description => description?,
+            outcome => outcome?,
         };
         let schema = description.schema;
         if *schema == NamespaceSchema::default() {
@@ -79,6 +82,7 @@ impl Collection {
             schema,
             n_points: description.rows,
             seq: description.seq,
+            view: Some(view),
             memory: Arc::new(Mutex::new(ReplyMemory::new(tenant.caller()))),
             calls: Mutex::new(CallCount {
                 n_requests: 1,
@@ -92,6 +96,18 @@ impl Collection {
         Self::find(tenant)
             .await?
             .ok_or_else(|| not_found(tenant.name()))
+    }
+
+    /// Opens the newest state, for another attempt of a read. The request has paid for its calls already.
+    pub(super) async fn reopen(self) -> Result<Self> {
+        let newer = Self::open(&self.tenant).await?;
+        newer.calls.lock().n_requests = self.calls.into_inner().n_requests;
+        Ok(newer)
+    }
+
+    /// Lets the queries of a request that writes see its own changes.
+    pub(super) fn for_writing(self) -> Self {
+        Self { view: None, ..self }
     }
 
     /// Opens another collection that a request names, if the caller may read it.
@@ -167,7 +183,10 @@ impl Collection {
             consistency: Consistency::Session { min_seq: self.seq },
             ..QueryRequest::new(vec![subquery])
         };
-        let mut response = self.tenant.query_in_place(&mut request).await?;
+        let mut response = match &self.view {
+            Some(view) => self.tenant.query_at(view, &mut request).await?,
+            None => self.tenant.query_in_place(&mut request).await?,
+        };
         response
             .found
             .pop()

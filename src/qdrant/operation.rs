@@ -14,13 +14,16 @@ use super::memory::{SharedMemory, translation_bytes_max};
 use super::query::{self, Form, Matrix, Reply};
 use super::updates::{self, UpdateKind};
 use super::{aliases, settings};
-use crate::error::{Error, ErrorKind, Result, allowance};
+use crate::error::{Code, Error, ErrorKind, Result, allowance};
 use crate::runtime::meter::Meter;
 use elacsym_api::wire::json::reader::{parse_object, parse_object_of_records};
 use elacsym_api::{Action, Caller, Tenant};
 
 /// The release of Qdrant whose interface is served. Clients warn if theirs is more than one minor version away.
 const INTERFACE_VERSION: &str = "1.19.0";
+
+/// Attempts of a read whose state is collected, as many as a query of the engine has.
+const READ_ATTEMPTS_MAX: usize = 3;
 
 /// The reply that clients check first. Their tests demand this title, and a commit of 40 characters.
 pub fn version() -> Value {
@@ -203,14 +206,19 @@ impl Operation {
                     Some(_) => aliases::delete_collection(tenant).await?,
                     None => false.into(),
                 },
-                (_, Some(tenant)) => {
-                    let collection = Collection::open(tenant).await?;
+                (_, Some(tenant)) if self.action() == Some(Action::Write) => {
+                    let collection = Collection::open(tenant).await?.for_writing();
                     let memory = Arc::clone(&collection.memory);
                     let waits = request.waits;
-                    let mut result = self.run_in(collection, request).boxed().await?;
-                    if !waits && self.action() == Some(Action::Write) {
+                    let mut result = self.write(collection, request).boxed().await?;
+                    if !waits {
                         updates::acknowledge(&mut result);
                     }
+                    return Ok((result, Some(memory)));
+                }
+                (_, Some(tenant)) => {
+                    let collection = Collection::open(tenant).await?;
+                    let (result, memory) = self.read_one_state(collection, request).boxed().await?;
                     return Ok((result, Some(memory)));
                 }
             };
@@ -219,13 +227,10 @@ impl Operation {
         .boxed()
     }
 
-    async fn run_in(self, mut collection: Collection, request: Request) -> Result<Value> {
-        let (body, item) = (&Field::root(&request.body), &request.item);
+    async fn write(self, mut collection: Collection, request: Request) -> Result<Value> {
+        let body = &Field::root(&request.body);
+        let item = &request.item;
         match self {
-            Self::CollectionAliases => {
-                aliases::list(&request.caller, Some(collection.tenant.name())).await
-            }
-            Self::Describe => collection.describe().await,
             Self::Configure => collection.update(body).await,
             Self::CreateIndex => collection.create_index(body).await,
             Self::DeleteIndex => collection.set_index(item, None).await,
@@ -237,19 +242,50 @@ impl Operation {
             Self::UpdateBatch => {
                 updates::apply(collection, None, request.body, request.n_bytes).await
             }
-            Self::Point => collection.point(item).await,
+            _ => Err(Error::internal("the call changes no collection")),
+        }
+    }
+
+    /// Runs a read, and again on a newer state if a file of its state is collected meanwhile.
+    async fn read_one_state(
+        self,
+        mut collection: Collection,
+        mut request: Request,
+    ) -> Result<(Value, SharedMemory)> {
+        if let Self::Query(form, reply) = self {
+            query::restate(form, reply, &mut request.body)?;
+        }
+        for attempt in 0..READ_ATTEMPTS_MAX {
+            if attempt > 0 {
+                collection = collection.reopen().await?;
+            }
+            match self.read(&collection, &request).await {
+                Err(error) if error.code() == Code::StateNotRetained => {}
+                result => return Ok((result?, collection.memory)),
+            }
+        }
+        let message = format!(
+            "the files of collection `{}` were replaced {READ_ATTEMPTS_MAX} times during this request: try again, or raise `retention.history`",
+            collection.tenant.name()
+        );
+        Err(Error::unavailable(message))
+    }
+
+    async fn read(self, collection: &Collection, request: &Request) -> Result<Value> {
+        let body = &Field::root(&request.body);
+        match self {
+            Self::CollectionAliases => {
+                aliases::list(&request.caller, Some(collection.tenant.name())).await
+            }
+            Self::Describe => collection.describe().await,
+            Self::Point => collection.point(&request.item).await,
             Self::Retrieve => collection.retrieve(body).await,
             Self::Scroll => collection.scroll(body).await,
             Self::Count => collection.count_points(body).await,
             Self::Facet => collection.facet(body).await,
-            Self::Matrix(form) => form.run(&collection, body).await,
-            Self::Query(form, reply) => query::run(&collection, form, reply, request.body).await,
-            Self::ListCollections
-            | Self::ListAliases
-            | Self::ChangeAliases
-            | Self::Exists
-            | Self::Create
-            | Self::Delete => Err(Error::internal("the call needs no open collection")),
+            Self::Matrix(form) => form.run(collection, body).await,
+            Self::Query(form, reply) => query::run(collection, form, reply, body).await,
+            _ => Err(Error::internal("the call reads no collection")),
         }
     }
 }

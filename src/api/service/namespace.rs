@@ -10,7 +10,7 @@ use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::describe::{Description, Stats};
 use crate::engine::{
-    Distribution, IcebergOptions, IcebergTable, Operation, WarmProgress, after_commit,
+    Distribution, IcebergOptions, IcebergTable, Operation, ReadView, WarmProgress, after_commit,
 };
 use crate::error::Result;
 use crate::query::reply::SubqueryResult;
@@ -22,6 +22,11 @@ impl Tenant {
     /// Describes the namespace as the caller sees it. Needs [`Action::Read`].
     pub fn describe(&self) -> Call<'_, Description> {
         self.perform(Action::Read, self.visible_description())
+    }
+
+    /// Like [`describe`](Self::describe), and holds the state for [`query_at`](Self::query_at).
+    pub fn read_view(&self) -> Call<'_, (Description, ReadView)> {
+        self.perform(Action::Read, self.visible_read_view())
     }
 
     /// Like [`describe`](Self::describe), and starts indexing what is unindexed, since clients poll for that.
@@ -158,13 +163,17 @@ impl Tenant {
     }
 
     pub(super) async fn visible_description(&self) -> Result<Description> {
-        let full_description = self.engine().describe(self.name()).await?;
+        Ok(self.visible_read_view().await?.0)
+    }
+
+    async fn visible_read_view(&self) -> Result<(Description, ReadView)> {
+        let (full_description, view) = self.engine().read_view(self.name()).await?;
         let Some(policy) = self.policy() else {
-            return Ok(full_description);
+            return Ok((full_description, view));
         };
         let mut count_query = QueryRequest::new(vec![Subquery::Totals(Aggregate::count(None))]);
         let response = Box::pin(self.run(&mut count_query)).await?;
-        Ok(Description {
+        let description = Description {
             schema: Arc::new(policy.restrict(&full_description.schema)),
             rows: response.found.first().map_or(0, SubqueryResult::count),
             bytes: 0,
@@ -173,7 +182,8 @@ impl Tenant {
             // A cursor may name documents that the key cannot see.
             positions: Arc::default(),
             ..full_description
-        })
+        };
+        Ok((description, view))
     }
 
     /// Commits a change, unless it is empty, and then runs `read`.

@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
-use crate::engine::Estimate;
+use crate::engine::{Estimate, ReadView};
 use crate::error::{Code, Error, Result};
 use crate::query::embed::lacks_vectors;
 use crate::query::reply::{Coverage, QueryResponse, Row, SubqueryResult};
@@ -57,6 +57,24 @@ impl Tenant {
             }
             let _permit = self.begin_query(request).await?;
             self.run(request).await
+        })
+    }
+
+    /// Like [`Self::query_in_place`], on a state of this namespace that is held. The query vectors must be values.
+    ///
+    /// Errors: also `Gone` if a file of the state has been collected, after which the caller must begin again on a newer one.
+    pub fn query_at<'a>(
+        &'a self,
+        view: &'a ReadView,
+        request: &'a mut QueryRequest,
+    ) -> Call<'a, QueryResponse> {
+        self.perform(Action::Read, async move {
+            if view.name() != self.name() {
+                return Err(Error::internal("the read view is of another namespace"));
+            }
+            let _permit = self.begin_query(request).await?;
+            self.apply_terms(request).await?;
+            redact_for(request, self.engine().query_at(view, request).await)
         })
     }
 
@@ -230,10 +248,7 @@ impl Tenant {
         request: &mut QueryRequest,
         rerank: Option<&Rerank>,
     ) -> Result<QueryResponse> {
-        if self.terms().lock().needs_recheck {
-            Box::pin(self.recheck_query(request)).await?;
-        }
-        request.policy = self.policy();
+        self.apply_terms(request).await?;
         let (engine, name) = (self.engine(), self.name());
         let response = if rerank.is_some() || lacks_vectors(request) {
             let mut vectors = std::mem::take(&mut *self.query_vectors().lock());
@@ -245,10 +260,16 @@ impl Tenant {
         } else {
             engine.query(name, request).await
         };
-        match request.policy {
-            Some(_) => redact(response),
-            None => response,
+        redact_for(request, response)
+    }
+
+    /// Subjects a request to the caller's policy, and to quotas that have changed since it began.
+    async fn apply_terms(&self, request: &mut QueryRequest) -> Result<()> {
+        if self.terms().lock().needs_recheck {
+            Box::pin(self.recheck_query(request)).await?;
         }
+        request.policy = self.policy();
+        Ok(())
     }
 
     /// Counts the query as running, if a quota asks for that.
@@ -294,6 +315,13 @@ impl Tenant {
         }
         self.terms().lock().needs_recheck = false;
         Ok(())
+    }
+}
+
+fn redact_for(request: &QueryRequest, response: Result<QueryResponse>) -> Result<QueryResponse> {
+    match request.policy {
+        Some(_) => redact(response),
+        None => response,
     }
 }
 

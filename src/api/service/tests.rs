@@ -159,6 +159,13 @@ fn cases() -> Vec<Case> {
                 let mut feed = caller.admit(name("acme"), Action::Read)?.follow(request, None).await?;
                 Ok(debug(feed.next().await))
             }.boxed() },
+        Case { method: "query_at", level: Level::Restricted, blocked_by: BlockedBy::Suspension,
+            run: |caller| async move {
+                let tenant = caller.admit(name("acme"), Action::Read)?;
+                // From the engine, so that the query must check the permission itself.
+                let (_, view) = tenant.engine().read_view(tenant.name()).await?;
+                tenant.query_at(&view, &mut all_rows().request).await.map(debug)
+            }.boxed() },
         caller!(Stranger, Nothing, aliases(page())),
         caller!(Stranger, Nothing, alias(&name("live"))),
         caller!(Admin, ReadOnly, put_alias(AliasChange { name: name("acme"), namespace: name("acme"), if_namespace: None })),
@@ -170,6 +177,7 @@ fn cases() -> Vec<Case> {
         tenant!(Restricted, Suspension, explain(all_rows().request), debug),
         tenant!(Restricted, Suspension, export(None), |page| json!(page).to_string()),
         tenant!(Restricted, Suspension, describe(), debug),
+        tenant!(Restricted, Suspension, read_view(), |(description, _)| debug(description)),
         tenant!(Restricted, Suspension, metadata(), debug),
         tenant!(Reader, Suspension, estimate(&all_rows().request)),
         tenant!(Reader, Suspension, stats()),

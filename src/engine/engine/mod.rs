@@ -61,6 +61,7 @@ pub use crate::namespace::{
 };
 pub use crate::namespace::{Creation, CreationGuard, with_creation_guard};
 pub use crate::peers::{Peer, Transport};
+pub use crate::read::ReadView;
 pub use crate::read::{Estimate, StoreCost};
 pub use crate::rows::Fields;
 pub use crate::rows::raw::datetime as parse_datetime;
@@ -245,17 +246,23 @@ impl Engine {
     }
 
     /// Describes a namespace, strongly consistent. Errors: `NotFound`, `Unavailable`. Cancel safe.
-    #[boxed]
     pub async fn describe(&self, name: &NamespaceName) -> Result<Description> {
+        Ok(self.read_view(name).await?.0)
+    }
+
+    /// Like [`Self::describe`], and holds the state for [`Self::query_at`].
+    #[boxed]
+    pub async fn read_view(&self, name: &NamespaceName) -> Result<(Description, ReadView)> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let counts = read::count_rows(&namespace).await;
             let counts = counts.inspect_err(|error| maintain::consider_repair(&namespace, error));
+            let counts = counts.map(|counts| (counts.read_view(&namespace), counts));
             Attempt::from_outcome(namespace, self.shared.inspect_damage(counts))
         };
-        let counts = self.catalog.retry(name, attempt).await?;
+        let (read_view, counts) = self.catalog.retry(name, attempt).await?;
         let view = &counts.view;
-        Ok(Description {
+        let description = Description {
             schema: Arc::clone(&view.schema),
             rows: counts.visible(),
             bytes: view.tail.live_bytes + counts.segment_bytes,
@@ -267,7 +274,8 @@ impl Engine {
             seq: view.seq,
             positions: Arc::clone(&view.state.positions),
             encryption_key: view.state.encryption_key(),
-        })
+        };
+        Ok((description, read_view))
     }
 
     /// Updates only the schema and returns it in full. Errors: as `write`, and `NotFound`.

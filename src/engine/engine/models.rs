@@ -56,7 +56,7 @@ impl Engine {
         let own_schema = visible_schema(request, &views.members[0].1.schema);
         if let Some(examples) = Examples::bind(&mut own_request, &own_schema)? {
             let lookup = examples.lookup(&own_request);
-            let rows = Box::pin(self.run_query(name, &lookup)).await?;
+            let rows = Box::pin(self.run_admitted(name, &lookup, None)).await?;
             examples.resolve(&mut own_request, rows.found)?;
         }
         let texts = self.bind_texts(own_request, schema).await?;
@@ -77,7 +77,7 @@ impl Engine {
                 .await?;
             texts.with_vectors(vectors)
         };
-        let mut response = self.run_query(name, &request).await?;
+        let mut response = self.run_admitted(name, &request, None).await?;
         // The query may have read a later state than its texts were bound to.
         if request.since.is_some() && request.as_of.is_none() {
             texts.check_meaning(name, &namespace.view())?;

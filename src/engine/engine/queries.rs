@@ -12,7 +12,7 @@ use crate::query::embed::{QueryVectors, lacks_vectors};
 use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult, Waits};
 use crate::query::request::{Query, QueryRequest};
 use crate::query::union::check_options;
-use crate::read::{self, Estimate, QueryRunner, union};
+use crate::read::{self, Estimate, QueryRunner, ReadView, union};
 use crate::runtime::{RequestTimes, Wait};
 use crate::store::count::RequestCounter;
 use crate::types::NamespaceName;
@@ -32,17 +32,78 @@ impl Engine {
             self.query_with_models(name, request, None, &mut vectors)
                 .await
         } else {
-            self.run_query(name, request).await
+            self.run_admitted(name, request, None).await
         }
     }
 
-    /// Runs a request whose query vectors are all values.
-    pub(super) async fn run_query(
+    /// Like [`Self::query`], on a state that is held. The query vectors must be values.
+    ///
+    /// Errors: also `Gone` if a file of the state has been collected, after which the caller must begin again on a newer one.
+    #[boxed]
+    pub async fn query_at(&self, view: &ReadView, request: &QueryRequest) -> Result<QueryResponse> {
+        self.run_admitted(view.name(), request, Some(view)).await
+    }
+
+    /// Waits for admission, runs a request whose query vectors are all values, and counts its costs.
+    pub(super) async fn run_admitted(
         &self,
         name: &NamespaceName,
         request: &QueryRequest,
+        held_view: Option<&ReadView>,
     ) -> Result<QueryResponse> {
         let began_us = self.shared.clock.monotonic_us();
+        let times = RequestTimes::current()
+            .unwrap_or_else(|| RequestTimes::new(Arc::clone(&self.shared.clock)));
+        // Include the cost of opening the namespace.
+        let counter = RequestCounter::billed();
+        let run = || counter.scope(self.find_views_and_run(name, request, held_view));
+        let admitted_run = self.shared.query_state.admission.run(name, &times, run);
+        let mut response = RequestTimes::scope(Some(times.clone()), admitted_run).await;
+        // The other namespaces count the query, and its own the costs too.
+        for other in (request.other_namespaces.iter())
+            .filter(|other| *other != name)
+            .filter_map(|other| self.catalog.get(other))
+        {
+            let no_costs = RequestCounter::billed().snapshot();
+            other
+                .account
+                .add_query(response.as_ref().ok().map(|_| 0), no_costs);
+        }
+        if let Some(namespace) = self.catalog.get(name) {
+            namespace.account.add_query(
+                response.as_ref().ok().map(count_results),
+                counter.snapshot(),
+            );
+        }
+        if let Ok(response) = &mut response {
+            record_costs(&mut response.coverage, &counter, &times);
+        }
+        let seconds = self.shared.clock.seconds_since(began_us);
+        self.shared.metrics.query.observe_request(seconds);
+        self.catalog.tally(
+            name,
+            |requests| &mut requests.queries,
+            seconds,
+            response.is_err(),
+        );
+        response
+    }
+
+    /// A single namespace is searched while its view is proved current, which saves a round trip.
+    async fn find_views_and_run(
+        &self,
+        name: &NamespaceName,
+        request: &QueryRequest,
+        held_view: Option<&ReadView>,
+    ) -> Result<QueryResponse> {
+        if let Some(view) = held_view {
+            return self
+                .shared
+                .inspect_damage(view.run(request, maintain::on_read).await);
+        }
+        if !request.other_namespaces.is_empty() {
+            return self.run_union(name, request).await;
+        }
         let runner = QueryRunner {
             request,
             report: maintain::on_read,
@@ -53,7 +114,8 @@ impl Engine {
                 .shared
                 .inspect_damage(lookup)?
                 .ok_or_else(|| not_found(name))?;
-            let (namespace, mut opened) = (lookup.namespace, lookup.opened);
+            let namespace = lookup.namespace;
+            let mut opened = lookup.opened;
             let response = if request.as_of.is_some() || request.since.is_some() {
                 let run = || runner.run(&namespace, opened.take());
                 self.shared.with_memory_indexes(run).await
@@ -62,50 +124,7 @@ impl Engine {
             };
             Attempt::from_outcome(namespace, self.shared.inspect_damage(response))
         };
-        let response = async {
-            let times = RequestTimes::current()
-                .unwrap_or_else(|| RequestTimes::new(Arc::clone(&self.shared.clock)));
-            // Include the cost of opening the namespace.
-            let counter = RequestCounter::billed();
-            let run = || async {
-                if request.other_namespaces.is_empty() {
-                    counter.scope(self.catalog.retry(name, attempt)).await
-                } else {
-                    counter.scope(self.run_union(name, request)).await
-                }
-            };
-            let admitted_run = self.shared.query_state.admission.run(name, &times, run);
-            let response = RequestTimes::scope(Some(times.clone()), admitted_run).await;
-            // The other namespaces count the query, and its own the costs too.
-            for other in (request.other_namespaces.iter())
-                .filter(|other| *other != name)
-                .filter_map(|other| self.catalog.get(other))
-            {
-                let no_costs = RequestCounter::billed().snapshot();
-                other
-                    .account
-                    .add_query(response.as_ref().ok().map(|_| 0), no_costs);
-            }
-            if let Some(namespace) = self.catalog.get(name) {
-                namespace.account.add_query(
-                    response.as_ref().ok().map(count_results),
-                    counter.snapshot(),
-                );
-            }
-            let mut response = response?;
-            record_costs(&mut response.coverage, &counter, &times);
-            Ok(response)
-        }
-        .await;
-        let seconds = self.shared.clock.seconds_since(began_us);
-        self.shared.metrics.query.observe_request(seconds);
-        self.catalog.tally(
-            name,
-            |requests| &mut requests.queries,
-            seconds,
-            response.is_err(),
-        );
-        response
+        self.catalog.retry(name, attempt).await
     }
 
     /// Predicts the cost of a request in its own namespace without running it. Reads the indexes of its filters in a few segments.

@@ -24,6 +24,7 @@ mod merge;
 mod output;
 mod precheck;
 mod ranking;
+mod read_view;
 mod recall;
 mod scan;
 mod search;
@@ -67,6 +68,7 @@ pub(crate) use self::estimate::{Basis, estimate};
 pub use self::estimate::{Estimate, StoreCost};
 pub(crate) use self::matching::{count_matching, matching_ids};
 pub(crate) use self::precheck::{QueryViews, model_switch_error};
+pub use self::read_view::ReadView;
 pub(crate) use self::scan::policy::visible_schema;
 pub(crate) use self::shards::leaf::{answer_leaves, answer_rerank, answer_scan};
 

@@ -6,21 +6,16 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 
 use super::bind::{bind_off_loop, check_unindexed_scan};
-use super::output::ScanStats;
 use super::scan::policy::visible_schema;
 use super::source::Source;
-use super::view::open_source;
-use super::warmup::spawn_warmup;
-use super::{execute, explain};
+use super::view::{OpenMember, open_source, respond};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::namespace::{DueOnRead, Namespace, ReportDue, View};
-use crate::query::embed::reads_incomplete_vectors;
-use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
+use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
 use crate::query::union::{self, NamedSchema};
 use crate::types::NamespaceSchema;
-use crate::types::embedding::EmbeddingUsage;
 
 /// A namespace of a query, and the state that is read.
 pub(crate) type Member = (Arc<Namespace>, Arc<View>);
@@ -61,21 +56,22 @@ pub(crate) async fn run(
     report: ReportDue,
     members: &[Member],
 ) -> Result<QueryResponse> {
-    let Some((namespace, view)) = members.first() else {
+    let Some((namespace, _)) = members.first() else {
         return Err(Error::internal("a query has no namespace"));
     };
     let shared = &namespace.shared;
     let began_ms = shared.clock.monotonic_ms();
     check(request, members)?;
     let no_segments = BTreeSet::new();
-    let (mut all_subqueries, mut openings) = (Vec::new(), Vec::new());
+    let mut open_members = Vec::new();
+    let mut openings = Vec::new();
     for ((namespace, view), schema) in members.iter().zip(schemas(request, members)) {
         let subqueries = bind_off_loop(request, &schema, &shared.compute).await;
         let name = &namespace.name;
         let subqueries =
             subqueries.map_err(|error| error.within(&format!("namespace `{name}`")))?;
         if super::idf::applies(request, &schema) {
-            return Err(crate::error::Error::invalid(
+            return Err(Error::invalid(
                 "`namespaces` cannot be combined with `idf`, which counts the rows of one",
             ));
         }
@@ -85,7 +81,11 @@ pub(crate) async fn run(
         namespace.touch();
         view.note_read();
         report(namespace, DueOnRead::Upkeep(view));
-        all_subqueries.push(subqueries);
+        open_members.push(OpenMember {
+            namespace,
+            view,
+            subqueries,
+        });
         let cutoffs = namespace.cutoffs(view);
         openings.push(open_source(
             request,
@@ -106,52 +106,6 @@ pub(crate) async fn run(
         others: sources.split_off(1).into(),
         ..sources.remove(0)
     };
-    let ((found, reports), stats) = if request.explain {
-        let mut text = String::new();
-        for ((source, (namespace, view)), subqueries) in
-            source.members().zip(members).zip(&all_subqueries)
-        {
-            let plan = explain::plan::describe(source, view.seq, request, subqueries).await?;
-            text.extend(["namespace `", namespace.name.as_str(), "`\n", &plan]);
-        }
-        (
-            (vec![SubqueryResult::Plan(text)], Vec::new()),
-            ScanStats::default(),
-        )
-    } else {
-        let output =
-            execute::run(namespace, &source, request, all_subqueries.swap_remove(0)).await?;
-        (output.result, output.stats)
-    };
-    let mut coverage = Coverage {
-        as_of_seq: view.seq,
-        segments_searched: stats.segments_searched,
-        segments_pruned: stats.segments_pruned,
-        execution_us: shared.clock.monotonic_ms().saturating_sub(began_ms) * 1_000,
-        ..Coverage::default()
-    };
-    for (source, (namespace, _)) in source.members().zip(members) {
-        if source
-            .context
-            .unreadable
-            .report_for_repair(namespace, report)
-        {
-            shared.metrics.damage.unindexed_queries_total.inc();
-        }
-        spawn_warmup(namespace, &source.context.warmup, report);
-        coverage.rows_total += source.live_rows();
-        coverage.unindexed_rows += source.tail.live_rows;
-        coverage.bytes_total += source.live_bytes();
-        if reads_incomplete_vectors(request, &source.schema) {
-            coverage.embedding = Some(EmbeddingUsage::INCOMPLETE_WITHOUT_CALL);
-        }
-    }
-    Ok(QueryResponse {
-        found,
-        reports,
-        coverage,
-        nesting: source.schema.nesting.clone(),
-        metric: source.schema.metric,
-        ..QueryResponse::default()
-    })
+    let (response, _) = respond(request, report, &source, open_members, began_ms).await?;
+    Ok(response)
 }

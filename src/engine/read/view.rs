@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::bind::{bind_off_loop, check_unindexed_scan};
+use super::bind::{PreparedSubquery, bind_off_loop, check_unindexed_scan};
 use super::output::{ScanStats, SubqueryOutput};
 use super::scan::policy;
 use super::source::{Source, Spread};
 use super::warmup::spawn_warmup;
 use super::{execute, explain, idf};
 use crate::boxed;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lsm::SegmentId;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, Period, ReportDue, View, degraded, not_found};
@@ -60,10 +60,6 @@ pub(super) async fn run_view(
         check_unindexed_scan(&subqueries, view)?;
     }
     drop(planning);
-    let degraded = degraded(view, skipped_segments);
-    let n_skipped = degraded
-        .as_ref()
-        .map_or(0, |lost| lost.segments.len() as u64);
     let opening = open_source(
         request,
         namespace,
@@ -72,23 +68,14 @@ pub(super) async fn run_view(
         schema,
     );
     let (source, period) = opening.await?;
-    let SubqueryOutput {
-        result: (found, reports),
-        next: next_page,
-        stats,
-    } = if request.explain {
-        let plan = explain::plan::describe(&source, view.seq, request, &subqueries).await?;
-        SubqueryOutput {
-            result: (vec![SubqueryResult::Plan(plan)], Vec::new()),
-            next: None,
-            stats: ScanStats::default(),
-        }
-    } else if idf::applies(request, &source.schema) {
-        run_weighed(namespace, &source, request).await?
-    } else {
-        execute::run(namespace, &source, request, subqueries).await?
+    let member = OpenMember {
+        namespace,
+        view,
+        subqueries,
     };
-    let next_page = next_page.map(|place| {
+    let (mut response, next_page) =
+        respond(request, report, &source, vec![member], began_ms).await?;
+    response.next = next_page.map(|place| {
         namespace.cache_past_view(view);
         Cursor {
             namespace: namespace.id(),
@@ -96,43 +83,15 @@ pub(super) async fn run_view(
             place,
         }
     });
-    let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
-    if source
-        .context
-        .unreadable
-        .report_for_repair(namespace, report)
-    {
-        shared.metrics.damage.unindexed_queries_total.inc();
-    }
-    spawn_warmup(namespace, &source.context.warmup, report);
-    if degraded.is_some() {
+    response.metric = view.schema.metric;
+    if let Some(lost) = degraded(view, skipped_segments) {
         shared.metrics.damage.degraded_queries_total.inc();
-    }
-    let n_skipped = n_skipped * request.subqueries.len() as u64;
-    let coverage = Coverage {
-        as_of_seq: view.seq,
-        rows_total: source.live_rows(),
-        unindexed_rows: source.tail.live_rows,
-        bytes_total: source.live_bytes(),
-        segments_searched: stats.segments_searched,
         // Skipped segments are reported separately.
-        segments_pruned: stats.segments_pruned.saturating_sub(n_skipped),
-        execution_us: elapsed_ms * 1_000,
-        embedding: reads_incomplete_vectors(request, &source.schema)
-            .then_some(EmbeddingUsage::INCOMPLETE_WITHOUT_CALL),
-        // Costs are filled in when the request completes.
-        ..Coverage::default()
-    };
-    let response = QueryResponse {
-        found,
-        reports,
-        coverage,
-        degraded,
-        next: next_page,
-        nesting: source.schema.nesting.clone(),
-        metric: view.schema.metric,
-        next_since: None,
-    };
+        let n_skipped = (lost.segments.len() * request.subqueries.len()) as u64;
+        let n_pruned = &mut response.coverage.segments_pruned;
+        *n_pruned = n_pruned.saturating_sub(n_skipped);
+        response.degraded = Some(lost);
+    }
     if let Some(key) = key {
         shared
             .query_state
@@ -140,6 +99,98 @@ pub(super) async fn run_view(
             .put(key, request, view, period, &response);
     }
     Ok(response)
+}
+
+/// A namespace of a request, the state that is read, and the subqueries as they bind to that state.
+pub(super) struct OpenMember<'a> {
+    pub(super) namespace: &'a Arc<Namespace>,
+    pub(super) view: &'a View,
+    pub(super) subqueries: Vec<PreparedSubquery<'a>>,
+}
+
+/// Runs or explains a request on the source of `members`, the request's own namespace first. Also returns the sort key after which
+/// the next page begins. Errors: as for a query. Cancel safe.
+pub(super) async fn respond(
+    request: &QueryRequest,
+    report: ReportDue,
+    source: &Source,
+    mut members: Vec<OpenMember<'_>>,
+    began_ms: u64,
+) -> Result<(QueryResponse, Option<Arc<[u8]>>)> {
+    let Some(own) = members.first_mut() else {
+        return Err(Error::internal("a query has no namespace"));
+    };
+    let namespace = own.namespace;
+    let as_of_seq = own.view.seq;
+    let output = if request.explain {
+        explain_members(request, source, &members).await?
+    } else if idf::applies(request, &source.schema) {
+        run_weighed(namespace, source, request).await?
+    } else {
+        execute::run(
+            namespace,
+            source,
+            request,
+            std::mem::take(&mut own.subqueries),
+        )
+        .await?
+    };
+    let shared = &namespace.shared;
+    // Costs are filled in when the request completes.
+    let mut coverage = Coverage {
+        as_of_seq,
+        segments_searched: output.stats.segments_searched,
+        segments_pruned: output.stats.segments_pruned,
+        execution_us: shared.clock.monotonic_ms().saturating_sub(began_ms) * 1_000,
+        ..Coverage::default()
+    };
+    for (source, member) in source.members().zip(&members) {
+        let context = &source.context;
+        if context
+            .unreadable
+            .report_for_repair(member.namespace, report)
+        {
+            shared.metrics.damage.unindexed_queries_total.inc();
+        }
+        spawn_warmup(member.namespace, &context.warmup, report);
+        coverage.rows_total += source.live_rows();
+        coverage.unindexed_rows += source.tail.live_rows;
+        coverage.bytes_total += source.live_bytes();
+        if reads_incomplete_vectors(request, &source.schema) {
+            coverage.embedding = Some(EmbeddingUsage::INCOMPLETE_WITHOUT_CALL);
+        }
+    }
+    let (found, reports) = output.result;
+    let response = QueryResponse {
+        found,
+        reports,
+        coverage,
+        nesting: source.schema.nesting.clone(),
+        metric: source.schema.metric,
+        ..QueryResponse::default()
+    };
+    Ok((response, output.next))
+}
+
+#[boxed]
+async fn explain_members(
+    request: &QueryRequest,
+    source: &Source,
+    members: &[OpenMember<'_>],
+) -> Result<SubqueryOutput<(Vec<SubqueryResult>, Vec<SearchReport>)>> {
+    let mut text = String::new();
+    for (source, member) in source.members().zip(members) {
+        if let Some(name) = &source.name {
+            text.extend(["namespace `", name, "`\n"]);
+        }
+        text +=
+            &explain::plan::describe(source, member.view.seq, request, &member.subqueries).await?;
+    }
+    Ok(SubqueryOutput {
+        result: (vec![SubqueryResult::Plan(text)], Vec::new()),
+        next: None,
+        stats: ScanStats::default(),
+    })
 }
 
 #[boxed]

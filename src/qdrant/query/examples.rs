@@ -12,6 +12,7 @@ use crate::point::PointId;
 use crate::types::{DistanceMetric, limits};
 use crate::vector::{Shape, Space, Vector};
 use elacsym_engine::query::reply::Row;
+use elacsym_engine::query::stage::choose_diverse;
 
 /// The way in which examples give a score.
 #[derive(Debug, Clone)]
@@ -265,40 +266,24 @@ pub(super) fn diverse(
     candidates: Vec<Hit>,
     limit: usize,
 ) -> Vec<Hit> {
-    struct Candidate {
-        hit: Hit,
-        vector: Vector,
-        relevance: f64,
-        /// The similarity to the nearest chosen point.
-        redundancy: f64,
-    }
     space.normalize(&mut query);
-    let candidate = |hit: Hit| {
+    let with_vector = |hit: Hit| {
         let vector = Vector::stored(hit.row.attribute(&space.attribute)?)?;
-        Some(Candidate {
-            relevance: space.similarity(&query, &vector),
-            redundancy: f64::MIN,
-            hit,
-            vector,
-        })
+        Some((Some(hit), vector))
     };
-    let mut open = Vec::from_iter(candidates.into_iter().filter_map(candidate));
-    let (mut chosen, mut next) = (Vec::new(), 0);
-    while chosen.len() < limit && !open.is_empty() {
-        checkpoint();
-        let last = open.remove(next);
-        let mut best_gain = f64::NEG_INFINITY;
-        next = 0;
-        for (position, other) in open.iter_mut().enumerate() {
-            other.redundancy = other
-                .redundancy
-                .max(space.similarity(&other.vector, &last.vector));
-            let gain = (1.0 - diversity) * other.relevance - diversity * other.redundancy;
-            if gain > best_gain {
-                (best_gain, next) = (gain, position);
-            }
-        }
-        chosen.push(last.hit);
-    }
-    chosen
+    let (mut hits, vectors): (Vec<Option<Hit>>, Vec<Vector>) =
+        candidates.into_iter().filter_map(with_vector).unzip();
+    let vectors = &vectors;
+    let relevances = Vec::from_iter(
+        vectors
+            .iter()
+            .map(|vector| space.similarity(&query, vector)),
+    );
+    let distances_from =
+        |chosen: usize| move |other: usize| -space.similarity(&vectors[other], &vectors[chosen]);
+    let positions = choose_diverse(&relevances, diversity, limit, distances_from);
+    positions
+        .into_iter()
+        .filter_map(|position| hits[position].take())
+        .collect()
 }

@@ -83,9 +83,11 @@ impl Hit {
     }
 }
 
-/// Restates a request of an older form in that of the query API.
-fn restate(form: Form, request: &mut Value) -> Result<()> {
-    let Some(fields) = request.as_object_mut().filter(|_| form != Form::Query) else {
+fn restate_search(form: Form, request: &mut Value) -> Result<()> {
+    if form == Form::Query {
+        return Ok(());
+    }
+    let Some(fields) = request.as_object_mut() else {
         return Ok(());
     };
     let query = if form == Form::Recommend {
@@ -114,26 +116,28 @@ fn restate(form: Form, request: &mut Value) -> Result<()> {
     Ok(())
 }
 
+/// Restates each search of a request in the form of the query API.
+pub(super) fn restate(form: Form, reply: Reply, request: &mut Value) -> Result<()> {
+    if reply != Reply::Batch {
+        return restate_search(form, request);
+    }
+    let searches = request.get_mut("searches").and_then(Value::as_array_mut);
+    let mut searches = searches.into_iter().flatten();
+    searches.try_for_each(|search| restate_search(form, search))
+}
+
+/// Runs a request after [`restate`].
 pub(super) async fn run(
     collection: &Collection,
     form: Form,
     reply: Reply,
-    mut request: Value,
+    request: &Field<'_>,
 ) -> Result<Value> {
-    if reply != Reply::Batch {
-        restate(form, &mut request)?;
-        return match reply {
-            Reply::Groups => groups::run(collection, &Field::root(&request)).await,
-            _ => points(collection, form, &Field::root(&request)).await,
-        };
-    }
-    let mut searches = request
-        .get_mut("searches")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten();
-    searches.try_for_each(|search| restate(form, search))?;
-    let searches = Field::root(&request).required("searches")?;
+    let searches = match reply {
+        Reply::Points => return points(collection, form, request).await,
+        Reply::Groups => return groups::run(collection, request).await,
+        Reply::Batch => request.required("searches")?,
+    };
     if searches.items()?.len() > SEARCHES_MAX {
         return Err(searches.invalid(format_args!("expected at most {SEARCHES_MAX}, found more")));
     }

@@ -64,30 +64,52 @@ impl BoundDiversity {
                 Value::Vector(numbers) => Some(&numbers[..]),
                 _ => None,
             };
-        // Each with its distance from the nearest chosen row.
-        let mut open: Vec<(Choice, f64)> = choices
+        let metric = shared_metric.unwrap_or(DistanceMetric::Cosine);
+        let vectors = &Vec::from_iter(choices.iter().map(vector));
+        let distances_from = |chosen: usize| {
+            let chosen = vectors[chosen].map(|vector| PreparedQuery::new(metric, vector));
+            move |other: usize| {
+                let pair = chosen.as_ref().zip(vectors[other]);
+                pair.map_or(UNRELATED, |(chosen, other)| chosen.finite_distance(other))
+            }
+        };
+        let relevances = Vec::from_iter(choices.iter().map(relevance));
+        let positions = choose_diverse(&relevances, self.weight, n_rows, distances_from);
+        positions
             .into_iter()
-            .map(|choice| (choice, f64::INFINITY))
-            .collect();
-        let (mut chosen, mut next) = (Vec::new(), 0);
-        while chosen.len() < n_rows && next < open.len() {
-            checkpoint();
-            let (choice, _) = open.remove(next);
-            chosen.push(choice);
-            let metric = shared_metric.unwrap_or(DistanceMetric::Cosine);
-            let last = vector(&choice).map(|vector| PreparedQuery::new(metric, vector));
-            let mut best_gain = f64::NEG_INFINITY;
-            next = 0;
-            for (position, (other, nearest)) in open.iter_mut().enumerate() {
-                let pair = last.as_ref().zip(vector(other));
-                let distance = pair.map_or(UNRELATED, |(last, other)| last.finite_distance(other));
-                *nearest = nearest.min(distance);
-                let gain = (1.0 - self.weight) * relevance(other) + self.weight * *nearest;
-                if gain > best_gain {
-                    (best_gain, next) = (gain, position);
-                }
+            .map(|position| choices[position])
+            .collect()
+    }
+}
+
+/// Returns the positions of `n_rows` candidates, the first one first. `distances_from(a)(b)` is the distance between two candidates,
+/// and `weight` is its weight against the relevance.
+pub fn choose_diverse<Distance: Fn(usize) -> f64>(
+    relevances: &[f64],
+    weight: f64,
+    n_rows: usize,
+    distances_from: impl Fn(usize) -> Distance,
+) -> Vec<usize> {
+    // Each with its distance from the nearest chosen row.
+    let mut open =
+        Vec::from_iter((0..relevances.len()).map(|candidate| (candidate, f64::INFINITY)));
+    let mut chosen = Vec::new();
+    let mut next = 0;
+    while chosen.len() < n_rows && next < open.len() {
+        checkpoint();
+        let (last, _) = open.remove(next);
+        chosen.push(last);
+        let distance_to = distances_from(last);
+        let mut best_gain = f64::NEG_INFINITY;
+        next = 0;
+        for (position, (other, nearest)) in open.iter_mut().enumerate() {
+            *nearest = nearest.min(distance_to(*other));
+            let gain = (1.0 - weight) * relevances[*other] + weight * *nearest;
+            if gain > best_gain {
+                best_gain = gain;
+                next = position;
             }
         }
-        chosen
     }
+    chosen
 }

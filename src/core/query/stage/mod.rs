@@ -8,6 +8,7 @@ mod groups;
 use std::fmt;
 
 use self::diversity::BoundDiversity;
+pub use self::diversity::choose_diverse;
 pub use self::groups::Groups;
 use super::bind::{bind, bind_per, check_limits};
 use super::reply::{ComputedValue, Dist, Row};

@@ -8,11 +8,14 @@ use crate::namespace::{
     MissingObject, Namespace, RESTARTS_MAX, View, Visibility, is_missing, not_found,
 };
 use crate::query::request::Consistency;
+use crate::read::ReadView;
+use crate::types::system::Cutoffs;
 
 /// The row counts of one view.
 #[derive(Debug)]
 pub(crate) struct RowCounts {
     pub(crate) view: Arc<View>,
+    cutoffs: Cutoffs,
     /// Live rows in segments, hidden ones included.
     pub(crate) segment_rows: u64,
     /// Logical bytes of those rows.
@@ -24,20 +27,29 @@ pub(crate) struct RowCounts {
 impl RowCounts {
     async fn load(namespace: &Namespace, view: Arc<View>) -> Result<Self> {
         let (segment_rows, segment_bytes) = namespace.live_totals(&view).await?;
+        let cutoffs = namespace.cutoffs(&view);
         let Visibility {
             expired,
             soft_deleted,
             ..
-        } = namespace
-            .visibility(&view, namespace.cutoffs(&view))
-            .await?;
+        } = namespace.visibility(&view, cutoffs).await?;
         Ok(Self {
             view,
+            cutoffs,
             segment_rows,
             segment_bytes,
             expired,
             soft_deleted,
         })
+    }
+
+    /// Holds the state that was counted.
+    pub(crate) fn read_view(&self, namespace: &Arc<Namespace>) -> ReadView {
+        ReadView {
+            namespace: Arc::clone(namespace),
+            view: Arc::clone(&self.view),
+            cutoffs: self.cutoffs,
+        }
     }
 
     /// The number of documents that queries see.
