@@ -48,14 +48,17 @@ use self::plan::Plan;
 use self::postgres::{Address, Charset, Database, Lookout, Table};
 use self::verify::Verdict;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::runtime::Backoff;
 use crate::runtime::SystemClock;
 use crate::runtime::clock::sleep_ms;
 use crate::types::lock::Mutex;
 use crate::types::{Clock, limits};
 
 /// The first and the longest pause after a failure, milliseconds.
-const RETRY_MS_MIN: u64 = 100;
-const RETRY_MS_MAX: u64 = 3_200;
+const BACKOFF: Backoff = Backoff {
+    first_ms: 100,
+    max_ms: 3_200,
+};
 
 /// The wait for a server, milliseconds. It is longer than a server lets a request run by default.
 const RESPONSE_MS_MAX: u64 = 120_000;
@@ -195,7 +198,8 @@ impl Follower<'_> {
         &self,
         work: impl Fn() -> F + Send,
     ) -> Result<()> {
-        let (mut pause_ms, mut last_message) = (RETRY_MS_MIN, String::new());
+        let mut n_failures = 0_u32;
+        let mut last_message = String::new();
         loop {
             let began_ms = self.clock.monotonic_ms();
             let Err(error) = Box::pin(work()).await else {
@@ -207,15 +211,16 @@ impl Follower<'_> {
                 return Err(error);
             }
             self.metrics.failures.inc();
-            if self.clock.monotonic_ms() > began_ms + RETRY_MS_MAX {
-                (pause_ms, last_message) = (RETRY_MS_MIN, String::new());
+            if self.clock.monotonic_ms() > began_ms + BACKOFF.max_ms {
+                n_failures = 0;
+                last_message.clear();
             }
             if error.chain() != last_message {
                 last_message = error.chain();
                 self.say(format_args!("{last_message}; trying again"));
             }
-            sleep_ms(pause_ms).await;
-            pause_ms = RETRY_MS_MAX.min(2 * pause_ms);
+            n_failures = n_failures.saturating_add(1);
+            sleep_ms(BACKOFF.pause_ms(n_failures)).await;
         }
     }
 }

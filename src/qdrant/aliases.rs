@@ -9,30 +9,16 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::NamespaceName;
 use elacsym_api::tenancy::AliasChange;
 use elacsym_api::wire::admin::page::Page;
-use elacsym_api::wire::namespace::metadata::ListRequest;
 use elacsym_api::{Caller, Tenant};
 
-const PAGE_SIZE: usize = 1_000;
 /// Changes of one request. A new alias takes two seconds.
 const ACTIONS_MAX: usize = 100;
 
 /// All namespaces that the caller may read, since only opening each would tell the collections among them.
 pub(super) async fn list_collections(caller: &Caller) -> Result<Value> {
-    let (mut names, mut after) = (Vec::new(), None);
-    loop {
-        let page = caller
-            .list_namespaces(&ListRequest {
-                prefix: String::new(),
-                after,
-                page_size: PAGE_SIZE,
-            })
-            .await?;
-        names.extend(page.names.iter().map(|name| json!({"name": name})));
-        after = page.next_after;
-        if after.is_none() {
-            return Ok(json!({"collections": names}));
-        }
-    }
+    let names = caller.all_namespaces(usize::MAX).await?;
+    let collections = names.iter().map(|name| json!({"name": name}));
+    Ok(json!({"collections": Value::from_iter(collections)}))
 }
 
 /// The collection of each alias.

@@ -13,10 +13,12 @@ use url::{Host, Url};
 
 use super::{signatures, unauthenticated};
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::runtime::clock::sleep_ms;
+use crate::runtime::periodic;
 use crate::store;
 use crate::types::Clock;
 use crate::types::lock::RwLock;
+
+const READ_FAILURE: &str = "cannot read the JSON Web Key Set";
 
 const BYTES_MAX: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -149,10 +151,8 @@ impl KeySet {
     }
 
     pub(super) async fn follow(&self) {
-        loop {
-            sleep_ms(self.refresh_ms).await;
-            self.reread().await;
-        }
+        let schedule = periodic::after_pause(self.refresh_ms);
+        periodic::repeat(schedule, READ_FAILURE, || self.read()).await;
     }
 
     /// Verifies a token's signature and returns its claims, unchecked.
@@ -206,7 +206,7 @@ impl KeySet {
 
     async fn reread(&self) {
         if let Err(error) = self.read().await {
-            tracing::warn!(error = error.chain(), "cannot read the JSON Web Key Set");
+            tracing::warn!(error = error.chain(), "{READ_FAILURE}");
         }
     }
 

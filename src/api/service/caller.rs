@@ -23,6 +23,8 @@ use crate::types::lock::Mutex;
 use crate::types::quota::Quotas;
 use crate::wire::namespace::metadata::ListRequest;
 
+const NAMES_PER_PAGE: usize = 1_000;
+
 /// Eighths of the memory budget that the requests of a key may hold together, unless it is an operator's.
 const KEY_BUDGET_EIGHTHS: u32 = 6;
 
@@ -124,6 +126,27 @@ impl Caller {
                 }
             }
             Ok(page)
+        }
+        .boxed()
+    }
+
+    /// Lists all namespaces that the caller may read. Stops once it has found more than `max_names`.
+    pub fn all_namespaces(&self, max_names: usize) -> Call<'_, Vec<NamespaceName>> {
+        async move {
+            let mut request = ListRequest {
+                prefix: String::new(),
+                after: None,
+                page_size: NAMES_PER_PAGE,
+            };
+            let mut names = Vec::new();
+            loop {
+                let page = self.list_namespaces(&request).await?;
+                names.extend(page.names);
+                request.after = page.next_after;
+                if request.after.is_none() || names.len() > max_names {
+                    return Ok(names);
+                }
+            }
         }
         .boxed()
     }

@@ -28,7 +28,7 @@ use crate::engine::{Engine, QuotaSource};
 use crate::error::Result;
 use crate::format::access::TenantStatus;
 use crate::runtime::Fairness;
-use crate::runtime::clock::next_tick;
+use crate::runtime::periodic;
 use crate::types::lock::Mutex;
 use crate::types::quota::{Quotas, ServerCount};
 use crate::types::{NamespaceName, Timestamp};
@@ -216,21 +216,14 @@ impl Tenancy {
         }
     }
 
-    /// Runs `work` at an interval, and logs the first of a series of failures.
     async fn run_periodically<F: Future<Output = Result<()>>>(
         &self,
         interval_ms: u64,
         failure: &'static str,
         work: impl Fn() -> F,
     ) {
-        let mut is_failing = false;
-        loop {
-            next_tick(&**self.engine.clock(), interval_ms).await;
-            let result = work().await;
-            if !std::mem::replace(&mut is_failing, result.is_err()) {
-                warn_on_error(failure, result);
-            }
-        }
+        let schedule = periodic::on_ticks(&**self.engine.clock(), interval_ms);
+        periodic::repeat(schedule, failure, work).await;
     }
 
     /// Announces this server and counts the others, if a quota is divided among them. Errors: `Unavailable`. Cancel safe.

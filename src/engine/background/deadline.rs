@@ -40,11 +40,7 @@ impl Jobs {
             }
         };
         let work = futures::future::join(passes, clearings);
-        tokio::select! {
-            biased;
-            () = shared.shutdown.triggered() => {}
-            _ = work => {}
-        }
+        shared.shutdown.unless_triggered(work).await;
     }
 
     async fn pass(&self, deadline: Deadline) -> Result<()> {

@@ -24,9 +24,8 @@ use futures::future;
 use crate::catalog::Catalog;
 use crate::history::backup::Backups;
 use crate::namespace::{NodeState, World};
-use crate::runtime::Shutdown;
-use crate::runtime::clock::within_ms;
 use crate::runtime::tasks::Tasks;
+use crate::runtime::{Shutdown, periodic};
 use crate::types::limits;
 use crate::write::expiry;
 use crate::{ThreadSafe, boxed};
@@ -121,15 +120,21 @@ impl Jobs {
     #[boxed]
     pub async fn run_maintenance(&self) {
         let interval_ms = self.shared.options.maintenance_ms;
-        while interval_ms > 0
-            && within_ms(interval_ms, self.shared.shutdown.triggered())
-                .await
-                .is_none()
-        {
+        if interval_ms == 0 {
+            return;
+        }
+        let maintain_all = || async {
             for namespace in self.catalog.open_namespaces() {
                 expiry::maintain_or_warn(&namespace).await;
             }
-        }
+            Ok(())
+        };
+        let rounds = periodic::repeat(
+            periodic::after_pause(interval_ms),
+            "maintenance has failed",
+            maintain_all,
+        );
+        self.shared.shutdown.unless_triggered(rounds).await;
     }
 }
 

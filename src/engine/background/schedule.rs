@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::tails::{AttendOutcome, OpenTail};
 use crate::format::dirty::DirtyHint;
+use crate::runtime::Backoff;
 use crate::store::ListEntry;
 use crate::types::{NamespaceId, NamespaceName, limits};
 
@@ -231,9 +232,10 @@ impl Schedule {
             Some(AttendOutcome::Busy) => self.delays.retry_ms,
             None => {
                 let failures = self.retries.get(&id).map_or(0, |retry| retry.failures);
-                let backoff_ms = self.delays.retry_ms.saturating_mul(1 << failures.min(16));
                 let failures = failures.saturating_add(1);
-                let retry_ms = backoff_ms.min(RETRY_DELAY_MS_MAX.max(self.delays.retry_ms));
+                let first_ms = self.delays.retry_ms;
+                let max_ms = RETRY_DELAY_MS_MAX.max(first_ms);
+                let retry_ms = Backoff { first_ms, max_ms }.pause_ms(failures);
                 let not_before_ms = now_ms.saturating_add(retry_ms);
                 let retry = RetryState {
                     failures,

@@ -116,8 +116,7 @@ impl Catalog {
         start_after: Option<&NamespaceName>,
         limit: usize,
     ) -> Result<NamespacePage> {
-        let page = name::list(&*self.shared.bucket, prefix, start_after, limit).await;
-        self.shared.inspect_damage(page)
+        pager::list_page(&self.shared, prefix, start_after, limit).await
     }
 
     /// Begins a walk over the names with a prefix.

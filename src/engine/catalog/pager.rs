@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::name;
+use super::{NamespacePage, name};
 use crate::error::Result;
 use crate::namespace::NodeState;
 use crate::types::NamespaceName;
@@ -48,17 +48,21 @@ impl NamePager {
         if self.has_ended {
             return Ok(None);
         }
-        let bucket = &*self.shared.bucket;
-        let page = name::list(
-            bucket,
-            &self.prefix,
-            self.last_name.as_ref(),
-            NAMES_PER_PAGE,
-        )
-        .await;
-        let page = self.shared.inspect_damage(page)?;
+        let last_name = self.last_name.as_ref();
+        let page = list_page(&self.shared, &self.prefix, last_name, NAMES_PER_PAGE).await?;
         self.has_ended = page.next_after.is_none();
         self.last_name = page.next_after;
         Ok(Some(page.names))
     }
+}
+
+/// Lists `limit` live namespaces after `start_after`, in order. Errors: `Unavailable`, `Corrupted`. Cancel safe.
+pub(super) async fn list_page(
+    shared: &Arc<NodeState>,
+    prefix: &str,
+    start_after: Option<&NamespaceName>,
+    limit: usize,
+) -> Result<NamespacePage> {
+    let page = name::list(&*shared.bucket, prefix, start_after, limit).await;
+    shared.inspect_damage(page)
 }

@@ -23,7 +23,8 @@ use crate::fleet::{ServerId, ServerRecord};
 use crate::lsm::entry::Id16;
 use crate::namespace::NodeState;
 use crate::peers::{Fleet, PING_INTERVAL_MS, Peer, Transport};
-use crate::runtime::clock::{sleep_ms, within_ms};
+use crate::runtime::clock::within_ms;
+use crate::runtime::periodic;
 use crate::types::NamespaceName;
 use crate::types::role::ServerRole;
 
@@ -146,15 +147,11 @@ impl FleetMember {
 
     /// Deletes old statuses of operations, for ever.
     async fn sweep_operations(&self) {
-        loop {
-            sleep_ms(SWEEP_MS).await;
-            if let Err(error) = self.delete_old_statuses().await {
-                tracing::warn!(
-                    error = error.chain(),
-                    "cannot delete the statuses of old operations"
-                );
-            }
-        }
+        let failure = "cannot delete the statuses of old operations";
+        periodic::repeat(periodic::after_pause(SWEEP_MS), failure, || {
+            self.delete_old_statuses()
+        })
+        .await;
     }
 
     /// Deletes the stored statuses of operations that ended long ago. Errors: `Unavailable`.

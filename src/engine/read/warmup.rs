@@ -22,7 +22,7 @@ pub(super) enum WarmupJob {
     /// The leaves of a vector index.
     Leaves(VectorIndexReader, DueLoad),
     /// The codes and the ids of one segment.
-    Codes(SegmentReader, AttrId, Arc<VectorClusters>),
+    Codes(SegmentReader, AttrId, Arc<VectorClusters>, DueLoad),
     /// The ids and the full vectors of one segment.
     Rows(SegmentReader, AttrId, DueLoad),
     /// The columns of one segment that these ranges test.
@@ -61,9 +61,9 @@ pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue, repo
 async fn run_warmup(job: WarmupJob) -> Result<()> {
     match job {
         WarmupJob::Leaves(reader, load) => reader.load_leaves(load).await,
-        WarmupJob::Codes(reader, attribute, clusters) => {
+        WarmupJob::Codes(reader, attribute, clusters, load) => {
             let reader = reader.in_background();
-            reader.load_codes(attribute, &clusters).await?;
+            reader.load_codes(attribute, &clusters, load).await?;
             reader.load_ids().await
         }
         WarmupJob::Columns(reader, ranges, load) => {

@@ -25,11 +25,24 @@ impl LoadTrigger {
     /// Adds `amount`, and returns the load if the total has reached `threshold` and none is running.
     pub(super) fn add(self: &Arc<Self>, amount: u64, threshold: u64) -> Option<DueLoad> {
         let total = self.amount.fetch_add(amount, Ordering::Relaxed) + amount;
-        let is_due = total >> self.doublings.load(Ordering::Relaxed) >= threshold;
-        (is_due && !self.is_loading.swap(true, Ordering::AcqRel)).then(|| DueLoad {
+        if total >> self.doublings.load(Ordering::Relaxed) < threshold {
+            return None;
+        }
+        self.begin_load()
+    }
+
+    /// Returns the load whether or not it is due, unless one is running.
+    pub(super) fn begin_load(self: &Arc<Self>) -> Option<DueLoad> {
+        let is_running = self.is_loading.swap(true, Ordering::AcqRel);
+        (!is_running).then(|| DueLoad {
             trigger: Arc::clone(self),
             is_resident: false,
         })
+    }
+
+    /// Whether any read has been counted since the data was last resident.
+    pub(super) fn has_counted(&self) -> bool {
+        self.amount.load(Ordering::Relaxed) > 0 || self.doublings.load(Ordering::Relaxed) > 0
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::UInt64Type;
@@ -11,6 +10,7 @@ use arrow_select::concat::concat;
 use bytes::Bytes;
 use futures::TryStreamExt;
 
+use super::load_trigger::{DueLoad, LoadTrigger};
 use super::reader::{OpenSegment, SegmentReader};
 use super::warm::PART_BYTES;
 use crate::error::{Error, Result};
@@ -43,9 +43,8 @@ pub struct Codes<'a> {
 #[derive(Debug, Default)]
 pub struct ResidentCodes {
     whole_sections: Option<[Section; 2]>,
-    /// Bytes of codes that searches have read cluster by cluster.
-    scanned_bytes: AtomicU64,
-    is_loading: AtomicBool,
+    /// Counts the bytes that searches have read cluster by cluster.
+    load_trigger: Arc<LoadTrigger>,
 }
 
 /// A section of the index file.
@@ -69,20 +68,10 @@ impl Section {
     }
 }
 
-/// The exclusive right to load codes, given back on drop so that a cancelled search does not keep them from loading.
-#[derive(Debug)]
-pub(crate) struct CodesLoad<'a>(&'a ResidentCodes);
-
-impl Drop for CodesLoad<'_> {
-    fn drop(&mut self) {
-        self.0.is_loading.store(false, Ordering::Release);
-    }
-}
-
 impl ResidentCodes {
     /// Claims the load of all codes, unless one is under way.
-    pub(crate) fn begin_load(&self) -> Option<CodesLoad<'_>> {
-        (!self.is_loading.swap(true, Ordering::AcqRel)).then(|| CodesLoad(self))
+    pub(crate) fn begin_load(&self) -> Option<DueLoad> {
+        self.load_trigger.begin_load()
     }
 
     /// Whether all codes are in memory.
@@ -107,14 +96,12 @@ impl ResidentCodes {
 
     /// Whether no search has fetched any codes yet.
     pub fn is_untouched(&self) -> bool {
-        !self.is_whole() && self.scanned_bytes.load(Ordering::Relaxed) == 0
+        !self.is_whole() && !self.load_trigger.has_counted()
     }
 
-    /// Records that a search fetched `n_bytes` of codes. Returns `true` once, when the total reaches the size of all codes and
-    /// they should be loaded.
-    pub fn note_fetched(&self, n_bytes: u64, clusters: &VectorClusters) -> bool {
-        let scanned_bytes = self.scanned_bytes.fetch_add(n_bytes, Ordering::Relaxed) + n_bytes;
-        scanned_bytes >= clusters.codes_bytes() && !self.is_loading.swap(true, Ordering::AcqRel)
+    /// Records that a search fetched `n_bytes` of codes. Returns their load once all of them would have cost no more.
+    pub fn record_reads(&self, n_bytes: u64, clusters: &VectorClusters) -> Option<DueLoad> {
+        self.load_trigger.add(n_bytes, clusters.codes_bytes())
     }
 }
 
@@ -216,30 +203,35 @@ impl SegmentReader {
     /// Loads all codes of a vector attribute, if they fit.
     ///
     /// Errors: as `footer`, and from the cache; the load can then be retried. Cancel safe.
-    pub async fn load_codes(&self, attr: AttrId, clusters: &VectorClusters) -> Result<()> {
-        let (cache, key) = (self.cache(), self.codes_key(attr));
+    pub async fn load_codes(
+        &self,
+        attr: AttrId,
+        clusters: &VectorClusters,
+        load: DueLoad,
+    ) -> Result<()> {
         let n_bytes = clusters.codes_bytes();
-        if n_bytes > cache.codes_room_bytes() {
+        if n_bytes > self.cache().codes_room_bytes() {
             return Ok(());
         }
-        let read_codes = async {
-            let files = self.open_cached().await?;
-            let [scan, rows] = clusters.codes();
-            Ok([
-                self.read_section(&files, scan).await?,
-                self.read_section(&files, rows).await?,
-            ])
-        };
-        let (whole_sections, n_bytes, outcome) = match read_codes.await {
-            Ok(sections) => (Some(sections), n_bytes, Ok(())),
-            Err(error) => (None, PLACEHOLDER_BYTES, Err(error)),
-        };
+        // Searches that began before an earlier load still count their reads.
+        if self.resident_codes(attr).is_whole() {
+            load.finish(true);
+            return Ok(());
+        }
+        let files = self.open_cached().await?;
+        let [scan, rows] = clusters.codes();
+        let sections = [
+            self.read_section(&files, scan).await?,
+            self.read_section(&files, rows).await?,
+        ];
         let codes = ResidentCodes {
-            whole_sections,
+            whole_sections: Some(sections),
             ..ResidentCodes::default()
         };
-        cache.keep_codes(&key, Arc::new(codes), n_bytes);
-        outcome
+        self.cache()
+            .keep_codes(&self.codes_key(attr), Arc::new(codes), n_bytes);
+        load.finish(true);
+        Ok(())
     }
 
     /// Makes the codes of these attributes resident from `index_file`, which this server has just written, if there is memory to

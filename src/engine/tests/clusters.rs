@@ -256,8 +256,9 @@ async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() 
             .clusters(attribute, DistanceMetric::EuclideanSquared)
             .await;
         let clusters = clusters.expect("it is whole").expect("an index");
+        let load = reader.resident_codes(attribute).begin_load();
         reader
-            .load_codes(attribute, &clusters)
+            .load_codes(attribute, &clusters, load.expect("no other load"))
             .await
             .expect("codes");
         reader.load_ids().await.expect("ids");

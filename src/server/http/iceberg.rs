@@ -50,28 +50,24 @@ pub(super) async fn tables(
     caller.check_any_namespace(Action::Inspect)?;
     let schema = schema_name(&path);
     parse_schema(schema)?;
-    let wanted_page = Page::parse(&parameters)?;
-    let first_page = wanted_page.unwrap_or(Page::FIRST);
-    let mut request = ListRequest {
-        prefix: String::new(),
-        after: first_page.after.map(NamespaceName::parse).transpose()?,
-        page_size: first_page.size,
+    let tables = |names: &[NamespaceName], next_token: Option<NamespaceName>| {
+        let tables = names
+            .iter()
+            .map(|name| json!({"namespace": [schema], "name": name.as_str()}));
+        Json(json!({"identifiers": Value::from_iter(tables), "next-page-token": next_token}))
     };
-    let mut tables = Vec::new();
-    while tables.len() < UNPAGED_TABLES_MAX {
+    if let Some(wanted_page) = Page::parse(&parameters)? {
+        let request = ListRequest {
+            prefix: String::new(),
+            after: wanted_page.after.map(NamespaceName::parse).transpose()?,
+            page_size: wanted_page.size,
+        };
         let page = caller.list_namespaces(&request).await?;
-        tables.extend(
-            page.names
-                .iter()
-                .map(|name| json!({"namespace": [schema], "name": name.as_str()})),
-        );
-        request.after = page.next_after;
-        if wanted_page.is_some() || request.after.is_none() {
-            let next_token = request.after.as_ref().map(NamespaceName::as_str);
-            return Ok(Json(
-                json!({"identifiers": tables, "next-page-token": next_token}),
-            ));
-        }
+        return Ok(tables(&page.names, page.next_after));
+    }
+    let names = caller.all_namespaces(UNPAGED_TABLES_MAX).await?;
+    if names.len() <= UNPAGED_TABLES_MAX {
+        return Ok(tables(&names, None));
     }
     let message = format!(
         "there are more than {UNPAGED_TABLES_MAX} tables: send `pageToken`, or load one by its name"

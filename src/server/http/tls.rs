@@ -13,7 +13,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::config::TlsSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::runtime::clock::sleep_ms;
+use crate::runtime::periodic;
 use crate::types::lock::Mutex;
 
 /// Interval between reads of the files, milliseconds. Contents are compared, since mounted secrets change by a symbolic link.
@@ -57,17 +57,13 @@ impl Tls {
         Ok(())
     }
 
-    /// Reloads at an interval, for ever, and logs each distinct failure once. Cancel safe.
+    /// Reloads at an interval, for ever. Cancel safe.
     pub(super) async fn follow(&self) {
-        let mut last_outcome = None;
-        loop {
-            sleep_ms(RELOAD_MS).await;
-            let failure = self.reload().await.err().map(|error| error.chain());
-            if let Some(error) = failure.as_ref().filter(|_| failure != last_outcome) {
-                tracing::warn!(error, "keeping the earlier TLS certificates");
-            }
-            last_outcome = failure;
-        }
+        let schedule = periodic::after_pause(RELOAD_MS);
+        periodic::repeat(schedule, "keeping the earlier TLS certificates", || {
+            self.reload()
+        })
+        .await;
     }
 
     /// Builds a client for the other servers from the current files. It shows the same certificate that it expects: servers behind

@@ -32,13 +32,16 @@ pub use self::model::{Model, ModelContext, ModelState, PartialEmbedding};
 pub use self::texts::TextRole;
 use crate::config::ModelSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::runtime::Backoff;
 use crate::runtime::clock::sleep_ms;
 use crate::types::embedding::{Embedding, ModelIdentity};
 pub use crate::types::quota::exceeds_whole_quota;
 
 /// Limits of the wait between two attempts to load a model, milliseconds.
-const LOAD_DELAY_MS_FIRST: u64 = 1_000;
-const LOAD_DELAY_MS_MAX: u64 = 60_000;
+const LOAD_BACKOFF: Backoff = Backoff {
+    first_ms: 1_000,
+    max_ms: 60_000,
+};
 
 /// The models of a node, by name.
 #[derive(Debug)]
@@ -91,8 +94,7 @@ impl Models {
     /// Loads the local models, so that no request has to wait for a download. Tries until all run, since a node that is not ready
     /// gets no request that would. Cancel safe.
     pub async fn load_all(&self) {
-        let mut delay_ms = LOAD_DELAY_MS_FIRST;
-        loop {
+        for n_failures in 1.. {
             let mut has_failed = false;
             for (name, model) in &self.by_name {
                 if let Err(error) = model.load().await {
@@ -103,8 +105,7 @@ impl Models {
             if !has_failed {
                 return;
             }
-            sleep_ms(delay_ms).await;
-            delay_ms = (2 * delay_ms).min(LOAD_DELAY_MS_MAX);
+            sleep_ms(LOAD_BACKOFF.pause_ms(n_failures)).await;
         }
     }
 

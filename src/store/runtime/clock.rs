@@ -144,8 +144,11 @@ impl Entropy for SeededEntropy {
 /// Sleeps until the monotonic clock reaches a multiple of `interval_ms`. Periodic jobs thus wake a thread together, which is most
 /// of what an idle server does. Cancel safe.
 pub async fn next_tick(clock: &dyn Clock, interval_ms: u64) {
-    let past_ms = clock.monotonic_ms().checked_rem(interval_ms);
-    sleep_ms(interval_ms - past_ms.unwrap_or(0)).await;
+    sleep_ms(ms_until_tick(clock, interval_ms)).await;
+}
+
+pub(super) fn ms_until_tick(clock: &dyn Clock, interval_ms: u64) -> u64 {
+    interval_ms - clock.monotonic_ms().checked_rem(interval_ms).unwrap_or(0)
 }
 
 /// Sleeps for `ms` milliseconds of runtime time. Cancel safe.

@@ -5,6 +5,7 @@
 //! Read `compute.rs` first.
 
 pub mod allocator;
+mod backoff;
 pub mod clock;
 pub mod compute;
 pub mod defer;
@@ -17,6 +18,7 @@ pub mod memory;
 pub mod memory_limit;
 pub mod meter;
 pub mod open_files;
+pub mod periodic;
 pub mod permit;
 pub mod request_times;
 mod scheduler;
@@ -25,6 +27,7 @@ pub mod shutdown;
 pub mod tasks;
 mod work_class;
 
+pub use backoff::Backoff;
 pub use clock::{ManualClock, OsEntropy, SeededEntropy, SystemClock};
 pub use compute::ComputePool;
 pub use event_loops::EventLoops;

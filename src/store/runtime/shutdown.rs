@@ -28,6 +28,15 @@ impl Shutdown {
     pub async fn triggered(&self) {
         self.0.cancelled().await;
     }
+
+    /// Runs `work` until shutdown is triggered; `None` if the work has not ended by then. Cancel safe if the work is.
+    pub async fn unless_triggered<Work: Future>(&self, work: Work) -> Option<Work::Output> {
+        tokio::select! {
+            biased;
+            () = self.triggered() => None,
+            output = work => Some(output),
+        }
+    }
 }
 
 /// Installs SIGTERM and SIGINT handlers immediately. The returned future triggers `shutdown` on the first signal, and

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::{Attempts, Bucket, GetOutcome, Layer, ListEntry, StoreError};
+use crate::runtime::Backoff;
 use crate::runtime::clock::sleep_ms;
 use crate::types::{Clock, Entropy};
 
@@ -47,10 +48,11 @@ impl Default for RetryPolicy {
 impl RetryPolicy {
     /// The backoff after `n_failed` failures, milliseconds: exponential with full jitter, to avoid a thundering herd.
     pub fn backoff_ms(&self, n_failed: u32, random: u128) -> u64 {
-        let exponential_ms = self
-            .backoff_ms_first
-            .saturating_mul(1_u64 << n_failed.saturating_sub(1).min(32));
-        let limit_ms = exponential_ms.min(self.backoff_ms_max);
+        let backoff = Backoff {
+            first_ms: self.backoff_ms_first,
+            max_ms: self.backoff_ms_max,
+        };
+        let limit_ms = backoff.pause_ms(n_failed);
         (random % (u128::from(limit_ms) + 1)) as u64
     }
 }

@@ -6,12 +6,12 @@ use super::{BackupList, BackupQuota, BackupReport, Repository};
 use crate::ThreadSafe;
 use crate::boxed;
 use crate::catalog::Catalog;
-use crate::error::{Code, Result};
+use crate::error::{Code, Error, Result};
 use crate::format::backup::Backup;
 use crate::history::{self, Access, CopyReport, Source};
 use crate::maintain;
 use crate::namespace::{HistoryBudget, Namespace, NodeState};
-use crate::runtime::clock::within_ms;
+use crate::runtime::periodic;
 use crate::telemetry::metrics::BackupOperation;
 use crate::types::id::validate_name;
 use crate::types::{NamespaceName, Timestamp};
@@ -278,33 +278,36 @@ impl Backups {
     /// Runs `back_up_all` once in each interval of the schedule, until the engine drains. Cancel safe.
     #[boxed]
     pub async fn run_schedule(&self) {
-        let (shared, interval_ms) = (&self.shared, self.shared.options.backup.interval_ms);
+        let shared = &self.shared;
+        let interval_ms = shared.options.backup.interval_ms;
         if interval_ms == 0 {
             return;
         }
-        let mut wait_ms = 0;
-        loop {
-            let jitter_ms = (shared.entropy.next_u128()
-                % u128::from(interval_ms / INTERVAL_JITTER_DIVISOR + 1))
-                as u64;
-            if within_ms(
-                jitter_ms.saturating_add(wait_ms),
-                shared.shutdown.triggered(),
-            )
-            .await
-            .is_some()
-            {
-                return;
+        let mut is_first_round = true;
+        let schedule = || {
+            let max_jitter_ms = interval_ms / INTERVAL_JITTER_DIVISOR;
+            let jitter_ms = (shared.entropy.next_u128() % u128::from(max_jitter_ms + 1)) as u64;
+            if std::mem::take(&mut is_first_round) {
+                return jitter_ms;
             }
-            if let Err(error) = self.back_up_all().await {
+            jitter_ms
+                .saturating_add(interval_ms - shared.clock.now().0.unsigned_abs() % interval_ms)
+        };
+        let back_up = || async {
+            let count = |error: &Error| {
                 shared
                     .metrics
                     .history
-                    .count_backup(BackupOperation::Create, Some(&error));
-                tracing::warn!(error = %error.chain(), "scheduled backups cannot list the namespaces");
-            }
-            wait_ms = interval_ms - shared.clock.now().0.unsigned_abs() % interval_ms;
-        }
+                    .count_backup(BackupOperation::Create, Some(error))
+            };
+            self.back_up_all().await.inspect_err(count)
+        };
+        let rounds = periodic::repeat(
+            schedule,
+            "scheduled backups cannot list the namespaces",
+            back_up,
+        );
+        shared.shutdown.unless_triggered(rounds).await;
     }
 
     /// Backs up each scheduled namespace that has changed, under the name of the current interval, and prunes its old backups.

@@ -2,20 +2,24 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
-/// Initial backoff in milliseconds. A failed attempt may cost two slots.
-const BACKOFF_MS: u64 = 1_000;
-const BACKOFF_MS_MAX: u64 = 10 * 60 * 1_000;
+use crate::runtime::Backoff;
 
-/// Exponential backoff state.
+/// A failed attempt may cost two slots.
+const BACKOFF: Backoff = Backoff {
+    first_ms: 1_000,
+    max_ms: 10 * 60 * 1_000,
+};
+
+/// The time at which a job may run again.
 #[derive(Debug, Default)]
-pub(crate) struct Backoff {
+pub(crate) struct NextAttempt {
     /// Earliest time of the next attempt, in monotonic milliseconds.
     not_before_ms: AtomicU64,
     /// Failures since the last success.
     failures: AtomicU32,
 }
 
-impl Backoff {
+impl NextAttempt {
     /// Milliseconds until the next attempt may start.
     pub(crate) fn remaining_ms(&self, now_ms: u64) -> u64 {
         let not_before_ms = self.not_before_ms.load(Ordering::Acquire);
@@ -28,9 +32,7 @@ impl Backoff {
 
     pub(crate) fn record_failure(&self, now_ms: u64) {
         let failures = self.failures.fetch_add(1, Ordering::AcqRel);
-        let backoff_ms = BACKOFF_MS
-            .saturating_mul(1 << failures.min(16))
-            .min(BACKOFF_MS_MAX);
+        let backoff_ms = BACKOFF.pause_ms(failures.saturating_add(1));
         self.delay_until(now_ms.saturating_add(backoff_ms));
     }
 
@@ -44,7 +46,7 @@ impl Backoff {
 #[derive(Debug, Default)]
 pub(crate) struct BackgroundJob {
     is_running: AtomicBool,
-    pub(crate) backoff: Backoff,
+    pub(crate) backoff: NextAttempt,
 }
 
 impl BackgroundJob {
@@ -71,7 +73,7 @@ mod tests {
 
     #[test]
     fn backoff_doubles_with_each_failure_up_to_ten_minutes() {
-        let backoff = Backoff::default();
+        let backoff = NextAttempt::default();
         assert_eq!(backoff.remaining_ms(0), 0);
         for expected in [1_000, 2_000, 4_000] {
             backoff.record_failure(50);
@@ -80,7 +82,7 @@ mod tests {
         for _ in 0..40 {
             backoff.record_failure(50);
         }
-        assert_eq!(backoff.remaining_ms(50), BACKOFF_MS_MAX);
+        assert_eq!(backoff.remaining_ms(50), BACKOFF.max_ms);
         backoff.record_success();
         backoff.record_failure(50);
         assert_eq!(backoff.remaining_ms(1_040), 10);

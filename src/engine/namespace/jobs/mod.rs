@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use tokio::sync::Mutex as AsyncMutex;
 
-use self::backoff::Backoff;
+use self::backoff::NextAttempt;
 use self::suspects::Suspects;
 use crate::types::lock::Mutex;
 
@@ -35,7 +35,7 @@ pub(crate) struct Flusher {
     /// End of the last flush, in monotonic milliseconds. 0 before the first.
     pub(crate) flushed_ms: AtomicU64,
     /// Backoff after a failed flush.
-    pub(crate) backoff: Backoff,
+    pub(crate) backoff: NextAttempt,
     pub(crate) claims: Mutex<Claims>,
 }
 

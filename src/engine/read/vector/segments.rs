@@ -128,10 +128,10 @@ async fn load_codes_at_once(
         if let Some(clusters) = clusters
             && 2 * part.live_mask.count() > part.live_mask.len()
             && !codes.is_whole()
-            && let Some(_load) = codes.begin_load()
+            && let Some(load) = codes.begin_load()
         {
             // The search meets the same error, and works around it.
-            let _ = part.reader.load_codes(attribute, clusters).await;
+            let _ = part.reader.load_codes(attribute, clusters, load).await;
         }
     }
 }
@@ -295,8 +295,8 @@ fn record_reads(indexed: &[ClusteredPart], read_bytes: &[u64], attribute: AttrId
         let (part, clusters) = (&segment.part, &segment.clusters);
         if segment.codes.is_whole() {
             part.reader.count_codes(*n_bytes);
-        } else if segment.codes.note_fetched(*n_bytes, clusters) {
-            let job = WarmupJob::Codes(part.reader.clone(), attribute, Arc::clone(clusters));
+        } else if let Some(load) = segment.codes.record_reads(*n_bytes, clusters) {
+            let job = WarmupJob::Codes(part.reader.clone(), attribute, Arc::clone(clusters), load);
             part.context.warmup.schedule(job);
         }
     }

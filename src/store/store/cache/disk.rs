@@ -128,13 +128,13 @@ impl PartKey {
 pub(super) struct DiskTier {
     pub(super) disk: Option<Arc<dyn Disk>>,
     pub(super) rule: OnceLock<DiskRule>,
-    backoff: Mutex<Backoff>,
+    backoff: Mutex<Skips>,
     metrics: CacheMetrics,
 }
 
-/// Backoff after a disk timeout, counted in reads so that it needs no clock.
+/// The use of the disk that is skipped after a timeout, counted in reads so that it needs no clock.
 #[derive(Debug, Default, Clone, Copy)]
-struct Backoff {
+struct Skips {
     /// Reads still to skip.
     reads_left: u32,
     /// Writes still to skip. Counted apart, since only hits end the backoff of reads, and an empty disk has none.
