@@ -78,7 +78,9 @@ impl LoadOptions<'_> {
     ) -> Vec<String> {
         let mut columns = Vec::new();
         if position == 0 {
-            columns.extend(self.args.embed.clone().filter(|_| !has_texts));
+            if !has_texts {
+                columns.extend(self.args.embed.clone());
+            }
             columns.extend(self.args.tables.vector.clone());
         }
         if n_files == 1 {

@@ -99,14 +99,14 @@ pub(super) async fn follow(
         importer: Importer::new(context)?,
         n_deferrals: 0,
     };
-    let repository = arguments
-        .first()
-        .filter(|_| args.documents.git)
-        .map(|argument| git::repository_of(argument));
+    let repository = match arguments.first() {
+        Some(argument) if args.documents.git => Some(git::repository_of(argument)?),
+        _ => None,
+    };
     let places = &Places {
         args,
         arguments,
-        repository: repository.transpose()?,
+        repository,
     };
     let (files, mut seen) = block_in_place(|| look(places, true))?;
     let mut is_due = seen.has_recent_files();

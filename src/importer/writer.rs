@@ -160,8 +160,11 @@ impl<'a> Writer<'a> {
         sources: &Sources,
         stored_files: &StoredFiles,
     ) -> Result<()> {
+        if self.context.args.dry_run {
+            return Ok(());
+        }
         let mut by_root: BTreeMap<&String, Vec<&String>> = BTreeMap::new();
-        for (source, root) in sources.roots.iter().filter(|_| !self.context.args.dry_run) {
+        for (source, root) in &sources.roots {
             if stored_files
                 .get(source)
                 .is_some_and(|file| file.root.as_ref() != Some(root))

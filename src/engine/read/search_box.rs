@@ -29,7 +29,8 @@ pub(super) async fn bind_with_spellings<'a>(
     subquery: &'a Subquery,
     mut prepared: PreparedSubquery<'a>,
 ) -> Result<(PreparedSubquery<'a>, Lookups)> {
-    let (schema, compute) = (&source.schema, &source.context.compute);
+    let schema = &source.schema;
+    let compute = &source.context.compute;
     let mut spellings = StoredSpellings {
         thesaurus: source.thesaurus.clone(),
         ..StoredSpellings::default()

@@ -234,10 +234,8 @@ pub(super) async fn prefetch(
     }
     let probed = probed_indexes(indexes, probes);
     let directories = probed.iter().map(|(_, leaves, _)| leaves.directory());
-    let (directories, miss_rate) = (
-        directories.cloned().collect::<Vec<_>>(),
-        source.context.miss_rate,
-    );
+    let directories: Vec<_> = directories.cloned().collect();
+    let miss_rate = source.context.miss_rate;
     let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
     let mut reads = Vec::new();
     for (position, (index, leaves, probe)) in probed.into_iter().enumerate() {
