@@ -61,7 +61,10 @@ fn facts(code: Code, details: &Value) -> impl Iterator<Item = Fact> {
         .as_str()
         .and_then(|limit| limit.parse().ok());
     let row = details["row"].as_str().and_then(|row| row.parse().ok());
-    let mut facts = vec![limit.map(Fact::Limit), row.map(Fact::Row)];
+    let list = [Fact::UPSERTS, Fact::PATCHES]
+        .into_iter()
+        .find(|list| details["list"] == list.entry().1.to_string());
+    let mut facts = vec![limit.map(Fact::Limit), row.map(Fact::Row), list];
     if code == Code::SegmentsOutdated {
         facts.push(
             details["found"]

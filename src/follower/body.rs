@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::changes::{Batch, Field, Key, Version};
 use super::mapping::ColumnMap;
 use super::values::quote;
-use crate::error::{Code, Error, ErrorKind};
+use crate::error::{Code, Error, ErrorKind, Fact};
 
 /// The rows to upsert, or with `is_partial` those to patch, in the order of the write.
 pub(super) fn versions(batch: &Batch, is_partial: bool) -> impl Iterator<Item = (&Key, &Version)> {
@@ -112,13 +112,11 @@ pub(super) fn refused_row(batch: &Batch, error: &Error) -> Option<Key> {
         let (key, _) = batch.rows.iter().find(|(_, version)| version.is_some())?;
         return Some(key.clone());
     }
-    let row = error
-        .row()
-        .filter(|_| error.kind() == ErrorKind::InvalidRequest)?;
-    let label = error.message().trim_start_matches('`');
-    let is_patch = label.starts_with("patch");
-    let (key, _) = versions(batch, is_patch)
-        .nth(row)
-        .filter(|_| is_patch || label.starts_with("upsert"))?;
+    let is_patch = error.facts().contains(&Fact::PATCHES);
+    let is_upsert = error.facts().contains(&Fact::UPSERTS);
+    if error.kind() != ErrorKind::InvalidRequest || !(is_patch || is_upsert) {
+        return None;
+    }
+    let (key, _) = versions(batch, is_patch).nth(error.row()?)?;
     Some(key.clone())
 }

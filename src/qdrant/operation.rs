@@ -33,7 +33,7 @@ pub fn version() -> Value {
 /// The text of an error, after the words by which clients tell its kind.
 pub fn describe_error(error: &Error) -> String {
     let kind = match error.kind() {
-        _ if error.message().starts_with("Bad request: ") => return error.message().to_owned(),
+        ErrorKind::InvalidRequest if error.code() == Code::Malformed => "Bad request",
         ErrorKind::NotFound => "Not found",
         ErrorKind::Malformed => "Validation error in JSON body",
         ErrorKind::InvalidRequest | ErrorKind::Conflict => "Wrong input",

@@ -34,7 +34,7 @@ pub(super) fn validate(
         let Some((row, upserts)) =
             invalid_row.filter(|(row, upserts)| skips_invalid_rows && *row < upserts.len())
         else {
-            return Err(match advice(error.message()) {
+            return Err(match advice(&error) {
                 "" => error,
                 advice => Error::invalid(format!("{}{advice}", error.message())),
             });

@@ -131,8 +131,7 @@ impl Widener {
                 Ok(_) => self.widened_attributes.extend(names),
                 Err(error) if error.kind() == ErrorKind::InvalidRequest => {
                     self.fixed_attributes.extend(names);
-                    let message = format!("upsert row {row}: {}", error.message());
-                    return Err(Error::invalid(message).with_fact(Fact::Row(row)));
+                    return Err(upsert_error(row, error.message()));
                 }
                 Err(error) => return Err(error),
             }
@@ -187,12 +186,18 @@ impl Widener {
                 .next()
             {
                 let message = format!(
-                    "upsert row {row}: attribute `{name}`: expected integers up to 2^53, as it also has fractions, found a \
+                    "attribute `{name}`: expected integers up to 2^53, as it also has fractions, found a \
                      larger one: declare it as `string`, or as `float` to round"
                 );
-                return Err(Error::invalid(message).with_fact(Fact::Row(row)));
+                return Err(upsert_error(row, &message));
             }
         }
         Ok(())
     }
+}
+
+fn upsert_error(row: usize, problem: &str) -> Error {
+    Error::invalid(format!("upsert row {row}: {problem}"))
+        .with_fact(Fact::Row(row))
+        .with_fact(Fact::UPSERTS)
 }

@@ -8,7 +8,7 @@ use super::formula::Formula;
 use super::fusion::Fusion;
 use super::order::OrderBy;
 use crate::collection::Collection;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::field::{Field, unsupported};
 use crate::filter::not;
 use crate::point::{PointId, has_id};
@@ -142,7 +142,11 @@ impl Parser<'_> {
                 }
                 (Ranking::Fusion(_), ..)
                     if request.get("using").is_some_and(|name| name.value != "") =>
-                { return Err(Error::invalid("Bad request: Fusion queries cannot be combined with the 'using' field.")); }
+                {
+                    // Qdrant's words, which its clients compare.
+                    let message = "Fusion queries cannot be combined with the 'using' field.";
+                    return Err(Error::new(ErrorKind::InvalidRequest, Code::Malformed, message));
+                }
                 (Ranking::Fusion(_) | Ranking::Formula(_), true, _) => {
                     "a fusion or a formula needs `prefetch`"
                 }

@@ -26,6 +26,8 @@ pub enum Fact {
     Path(String),
     /// The index of the row in the batch.
     Row(usize),
+    /// The list of the write that holds that row.
+    List(&'static str),
     /// The line in the file.
     Line(u64),
     /// The feature that is not implemented.
@@ -63,6 +65,11 @@ pub enum Fact {
 }
 
 impl Fact {
+    /// The row is among the upserts.
+    pub const UPSERTS: Self = Self::List("upserts");
+    /// The row is among the patches.
+    pub const PATCHES: Self = Self::List("patches");
+
     /// The name and the value in responses.
     pub fn entry(&self) -> (&'static str, &dyn Display) {
         match self {
@@ -75,6 +82,7 @@ impl Fact {
             Self::Namespace(value) => ("namespace", value),
             Self::Path(value) => ("path", value),
             Self::Row(value) => ("row", value),
+            Self::List(value) => ("list", value),
             Self::Line(value) => ("line", value),
             Self::Feature(value) => ("feature", value),
             Self::Problem(value) => ("problem", value),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::row_list::RowList;
 use crate::error::{Error, Fact, Result};
 use crate::rows::raw::{self, Mismatch};
 use crate::types::document::{Document, RawValue};
@@ -18,10 +19,10 @@ pub(super) struct InferredIntegers(RowSet<Arc<str>>);
 /// Adds unknown attributes to the schema, and infers the element type of lists that were empty so far. Mismatches in later values
 /// are detected when rows are built.
 ///
-/// `label` labels the documents in messages. `integers` starts empty and is shared across the calls for one request.
+/// `integers` starts empty and is shared across the calls for one request.
 pub(super) fn infer(
     new_schema: &mut NamespaceSchema,
-    label: &str,
+    row_list: RowList,
     documents: &[Document],
     integers: &mut InferredIntegers,
 ) -> Result<()> {
@@ -48,18 +49,18 @@ pub(super) fn infer(
                 continue;
             }
             schema::validate_attribute_name(name)
-                .map_err(|error| with_row_context(label, row, document, &error))?;
+                .map_err(|error| with_row_context(row_list, row, document, &error))?;
             if *value == RawValue::Null {
                 continue;
             }
             let previous_kind = new_schema.get(name).map(|attribute| attribute.kind);
             let kind = infer_type(name, value, previous_kind.is_some())
-                .map_err(|type_mismatch| mismatch(label, row, document, name, &type_mismatch))?;
+                .map_err(|type_mismatch| mismatch(row_list, row, document, name, &type_mismatch))?;
             match (previous_kind, kind) {
                 (None, kind) => {
                     new_schema
                         .add(name, kind, true)
-                        .map_err(|error| with_row_context(label, row, document, &error))?;
+                        .map_err(|error| with_row_context(row_list, row, document, &error))?;
                 }
                 (Some(AttributeType::ArrayUnknown), AttributeType::Array(_)) => {
                     if let Some(attribute) = new_schema.attributes.get_mut(name) {
@@ -151,22 +152,22 @@ fn infer_type(name: &str, value: &RawValue, is_declared: bool) -> Result<Attribu
 
 /// Adds the row to an error.
 pub(super) fn with_row_context(
-    label: &str,
+    row_list: RowList,
     row: usize,
     document: &Document,
     error: &Error,
 ) -> Error {
-    Error::new(
-        error.kind(),
-        error.code(),
-        format!("{}: {}", row_label(label, row, document), error.message()),
-    )
-    .with_fact(Fact::Row(row))
+    let message = format!(
+        "{}: {}",
+        row_label(row_list, row, document),
+        error.message()
+    );
+    row_list.locate(row, Error::new(error.kind(), error.code(), message))
 }
 
 /// Builds a type mismatch error that names the row and attribute.
 pub(super) fn mismatch(
-    label: &str,
+    row_list: RowList,
     row: usize,
     document: &Document,
     name: &str,
@@ -174,12 +175,15 @@ pub(super) fn mismatch(
 ) -> Error {
     let advice = widening_advice(document, name, type_mismatch).unwrap_or_default();
     let name: String = name.chars().take(200).collect();
-    Error::invalid(format!(
+    let message = format!(
         "{}: attribute `{name}`: {}{advice}",
-        row_label(label, row, document),
+        row_label(row_list, row, document),
         type_mismatch.describe()
-    ))
-    .with_fact(Fact::Row(row))
+    );
+    let found = Fact::Found(type_mismatch.found.clone());
+    row_list
+        .locate(row, Error::invalid(message))
+        .with_fact(found)
 }
 
 /// Names the schema change that admits a fraction to an integer attribute.
@@ -201,13 +205,13 @@ fn widening_advice(document: &Document, name: &str, type_mismatch: &Mismatch) ->
 }
 
 /// Names a row by index and id.
-pub(super) fn row_label(label: &str, row: usize, document: &Document) -> String {
+pub(super) fn row_label(row_list: RowList, row: usize, document: &Document) -> String {
     match &document.id {
-        RawValue::Int(id) => format!("{label} {row} (id {id})"),
-        RawValue::Uint(id) => format!("{label} {row} (id {id})"),
-        RawValue::String(id) => format!("{label} {row} (id `{id}`)"),
+        RawValue::Int(id) => format!("{row_list} {row} (id {id})"),
+        RawValue::Uint(id) => format!("{row_list} {row} (id {id})"),
+        RawValue::String(id) => format!("{row_list} {row} (id `{id}`)"),
         // A patch by filter has no id.
-        RawValue::Null => label.to_owned(),
-        _ => format!("{label} {row}"),
+        RawValue::Null => row_list.to_string(),
+        _ => format!("{row_list} {row}"),
     }
 }

@@ -10,6 +10,7 @@ mod json;
 mod long_text;
 mod nested;
 mod normalize;
+mod row_list;
 mod rows;
 mod schema;
 mod tenant;
@@ -28,8 +29,9 @@ pub use schema::{bind_schema, lists_to_cast};
 pub(super) use texts::{EmbeddingPlan, TargetPlan};
 pub(super) use validator::Validator;
 
+use self::row_list::RowList;
 use self::vectors::NewVectors;
-use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::filter::{self, BoundFilter};
 use crate::rows::{Cast, PatchedAttribute, raw};
 use crate::types::condition::Condition;
@@ -120,7 +122,7 @@ pub fn bind(
     let mut integers = infer::InferredIntegers::default();
     infer::infer(
         &mut new_schema,
-        UPSERT_LABEL,
+        RowList::Upserts,
         write.upserts(),
         &mut integers,
     )?;
@@ -129,14 +131,14 @@ pub fn bind(
         id: RawValue::Null,
         attributes: patch.attributes.clone(),
     });
-    for (label, patches) in [
-        (PATCH_LABEL, write.patches()),
-        (PATCH_BY_FILTER_LABEL, filter_patch.as_slice()),
+    for (row_list, patches) in [
+        (RowList::Patches, write.patches()),
+        (RowList::FilterPatch, filter_patch.as_slice()),
     ] {
-        infer::infer(&mut new_schema, label, patches, &mut integers)?;
+        infer::infer(&mut new_schema, row_list, patches, &mut integers)?;
         long_text::unfilter(&mut new_schema, write, patches);
         if !write.origin.is_derived() {
-            refuse_vectors(&new_schema, label, patches)?;
+            refuse_vectors(&new_schema, row_list, patches)?;
         }
     }
     if let Some(declared_schema) = &declared_schema {
@@ -162,7 +164,7 @@ pub fn bind(
             };
             let documents = std::slice::from_ref(document);
             let placeholder = vec![DocId::Uint(0)];
-            let patch = bind_patches(&new_schema, PATCH_BY_FILTER_LABEL, documents, placeholder)?;
+            let patch = bind_patches(&new_schema, RowList::FilterPatch, documents, placeholder)?;
             Some((filter, patch))
         }
         _ => None,
@@ -173,7 +175,7 @@ pub fn bind(
         ids: upserts,
         bytes: crate::rows::logical_bytes(&rows),
         rows,
-        patches: bind_patches(&new_schema, PATCH_LABEL, write.patches(), ids.patches)?,
+        patches: bind_patches(&new_schema, RowList::Patches, write.patches(), ids.patches)?,
         deletes: ids.deletes,
         delete_filter: delete_filter.transpose()?,
         patch_filter,
@@ -188,11 +190,6 @@ pub fn bind(
         normalized: normalized_write,
     })
 }
-
-/// Labels for a request's documents in error messages.
-const UPSERT_LABEL: &str = "upsert row";
-const PATCH_LABEL: &str = "patch row";
-const PATCH_BY_FILTER_LABEL: &str = "`patch_by_filter` patch";
 
 /// Checks for missing or superfluous request fields, independently of the schema.
 fn check_request_fields(write: &WriteBatch) -> Result<()> {
@@ -259,7 +256,7 @@ fn casts(
 }
 
 /// Rejects patches to required vectors, as turbopuffer does. Operations on single documents allow them, and an embedding follows its text.
-fn refuse_vectors(schema: &NamespaceSchema, label: &str, patches: &[Document]) -> Result<()> {
+fn refuse_vectors(schema: &NamespaceSchema, row_list: RowList, patches: &[Document]) -> Result<()> {
     let vectors = schema.vectors().into_iter();
     let vectors: Vec<&str> = vectors
         .filter(|(_, attribute)| attribute.is_required() && attribute.embedding.is_none())
@@ -273,7 +270,7 @@ fn refuse_vectors(schema: &NamespaceSchema, label: &str, patches: &[Document]) -
         if let Some(name) = names.find(|name| vectors.contains(name)) {
             let text = format!("attribute `{name}`: a vector cannot be patched");
             return Err(infer::with_row_context(
-                label,
+                row_list,
                 row,
                 patch,
                 &Error::invalid(text),
@@ -285,7 +282,7 @@ fn refuse_vectors(schema: &NamespaceSchema, label: &str, patches: &[Document]) -
 
 fn bind_patches(
     schema: &NamespaceSchema,
-    label: &'static str,
+    row_list: RowList,
     patches: &[Document],
     ids: Vec<DocId>,
 ) -> Result<BoundPatches> {
@@ -294,7 +291,8 @@ fn bind_patches(
         id_kind: Some(ids.first().map_or(IdKind::Uint, DocId::kind)),
         ..schema.clone()
     };
-    let (ids, rows, patched_attributes) = rows::build_patches(&patch_schema, label, patches, ids)?;
+    let (ids, rows, patched_attributes) =
+        rows::build_patches(&patch_schema, row_list, patches, ids)?;
     Ok(BoundPatches {
         ids,
         rows,
@@ -314,17 +312,15 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<RequestI
     let mut kind = schema.id_kind;
     let mut seen_ids = RowSet::default();
     seen_ids.reserve(write.upserts().len() + write.patches().len() + write.deletes().len());
-    let mut bind = |label: &str, row: usize, id: &RawValue| -> Result<DocId> {
+    let mut bind = |row_list: RowList, row: usize, id: &RawValue| -> Result<DocId> {
         let id = raw::doc_id(kind, id).map_err(|error| {
-            let message = format!("{label} {row}: {}", error.message());
-            Error::invalid(message).with_fact(Fact::Row(row))
+            let message = format!("{row_list} {row}: {}", error.message());
+            row_list.locate(row, Error::invalid(message))
         })?;
         kind = Some(id.kind());
         if !seen_ids.insert(id.clone()) {
-            return Err(Error::invalid(format!(
-                "{label} {row}: id `{id}` occurs twice in one request"
-            ))
-            .with_fact(Fact::Row(row)));
+            let message = format!("{row_list} {row}: id `{id}` occurs twice in one request");
+            return Err(row_list.locate(row, Error::invalid(message)));
         }
         Ok(id)
     };
@@ -332,19 +328,19 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<RequestI
         .upserts()
         .iter()
         .enumerate()
-        .map(|(row, document)| bind(UPSERT_LABEL, row, &document.id))
+        .map(|(row, document)| bind(RowList::Upserts, row, &document.id))
         .collect::<Result<Vec<_>>>()?;
     let patches = write
         .patches()
         .iter()
         .enumerate()
-        .map(|(row, document)| bind(PATCH_LABEL, row, &document.id))
+        .map(|(row, document)| bind(RowList::Patches, row, &document.id))
         .collect::<Result<Vec<_>>>()?;
     let deletes = write
         .deletes()
         .iter()
         .enumerate()
-        .map(|(row, id)| bind("delete", row, id))
+        .map(|(row, id)| bind(RowList::Deletes, row, id))
         .collect::<Result<Vec<_>>>()?;
     if let Some(first_id) = upserts.first() {
         schema.id_kind = Some(first_id.kind());

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use super::expiry;
 use super::infer::with_row_context;
 use super::nested::{self, Flattener};
-use super::{PATCH_BY_FILTER_LABEL, PATCH_LABEL, UPSERT_LABEL, expiry};
+use super::row_list::RowList;
 use crate::error::{Error, Result};
 use crate::types::document::{RawAttributes, RawValue};
 use crate::types::system::{self, EXPIRES_AT, TTL_SECONDS};
@@ -37,19 +38,22 @@ pub(super) fn write(
     let Some(changes) = write.documents_mut() else {
         return Ok(Some(write));
     };
-    for (label, documents) in [
-        (UPSERT_LABEL, &mut changes.upserts),
-        (PATCH_LABEL, &mut changes.patches),
+    for (row_list, documents) in [
+        (RowList::Upserts, &mut changes.upserts),
+        (RowList::Patches, &mut changes.patches),
     ] {
         for (row, document) in documents.iter_mut().flatten().enumerate() {
-            let normalize_result =
-                normalizer.apply(new_schema, &mut document.attributes, label == PATCH_LABEL);
-            normalize_result.map_err(|error| with_row_context(label, row, document, &error))?;
+            let normalize_result = normalizer.apply(
+                new_schema,
+                &mut document.attributes,
+                row_list == RowList::Patches,
+            );
+            normalize_result.map_err(|error| with_row_context(row_list, row, document, &error))?;
         }
     }
     if let Some(patch) = &mut changes.patch_by_filter {
         let normalize_result = normalizer.apply(new_schema, &mut patch.attributes, true);
-        normalize_result.map_err(|error| error.within(PATCH_BY_FILTER_LABEL))?;
+        normalize_result.map_err(|error| error.within(&RowList::FilterPatch.to_string()))?;
     }
     Ok(Some(write))
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use arrow_array::RecordBatch;
 
-use super::UPSERT_LABEL;
 use super::embedding::{check_document, value_of};
 use super::infer::{mismatch, row_label, with_row_context};
-use crate::error::{Error, Fact, Result};
+use super::row_list::RowList;
+use crate::error::{Error, Result};
 use crate::format::wal::check_frame_size;
 use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder};
 use crate::rows::layout;
@@ -57,18 +57,18 @@ pub(super) fn build(
     documents: &[Document],
     ids: Vec<DocId>,
 ) -> Result<(Vec<DocId>, RecordBatch)> {
-    build_rows(schema, UPSERT_LABEL, documents, ids, None)?.finish()
+    build_rows(schema, RowList::Upserts, documents, ids, None)?.finish()
 }
 
 /// Like `build`, for patches: also returns the attributes that each sets, and requires no vectors.
 pub(super) fn build_patches(
     schema: &NamespaceSchema,
-    label: &str,
+    row_list: RowList,
     patches: &[Document],
     ids: Vec<DocId>,
 ) -> Result<(Vec<DocId>, RecordBatch, Vec<PatchedAttribute>)> {
     let mut set_rows = BTreeMap::new();
-    let (ids, rows) = build_rows(schema, label, patches, ids, Some(&mut set_rows))?.finish()?;
+    let (ids, rows) = build_rows(schema, row_list, patches, ids, Some(&mut set_rows))?.finish()?;
     let set_rows = set_rows.into_iter();
     let set_rows = set_rows
         .map(|(attr, rows)| PatchedAttribute { attr, rows })
@@ -79,7 +79,7 @@ pub(super) fn build_patches(
 /// `set_rows` collects the rows that set each attribute; `None` for upserts.
 pub(super) fn build_rows(
     schema: &NamespaceSchema,
-    label: &str,
+    row_list: RowList,
     documents: &[Document],
     ids: Vec<DocId>,
     mut set_rows: Option<&mut BTreeMap<AttrId, Vec<u32>>>,
@@ -137,7 +137,7 @@ pub(super) fn build_rows(
                 .ok_or_else(|| Error::internal("an attribute has no column"))?;
             if column.len() > row {
                 let error = Error::invalid(format!("attribute `{name}` occurs twice"));
-                return Err(with_row_context(label, row, document, &error));
+                return Err(with_row_context(row_list, row, document, &error));
             }
             if let Some(set_rows) = &mut set_rows {
                 set_rows.entry(target.attr).or_default().push(row as u32);
@@ -145,12 +145,12 @@ pub(super) fn build_rows(
             bytes +=
                 push(column, *target, value, &mut scratch).map_err(|refusal| match refusal {
                     Refusal::Mismatch(type_mismatch) => {
-                        mismatch(label, row, document, name, &type_mismatch)
+                        mismatch(row_list, row, document, name, &type_mismatch)
                     }
                     Refusal::Other(error) => {
                         let text = format!("attribute `{name}`: {}", error.message());
                         with_row_context(
-                            label,
+                            row_list,
                             row,
                             document,
                             &Error::new(error.kind(), error.code(), text),
@@ -164,20 +164,20 @@ pub(super) fn build_rows(
                 .is_none_or(|column| column.len() == row);
             if is_missing {
                 let type_mismatch = missing_vector_mismatch(targets[name].kind);
-                return Err(mismatch(label, row, document, name, &type_mismatch));
+                return Err(mismatch(row_list, row, document, name, &type_mismatch));
             }
         }
         for (target, embedding) in &embeddings {
             check_document(target, embedding, &document.attributes, set_rows.is_some())
-                .map_err(|error| with_row_context(label, row, document, &error))?;
+                .map_err(|error| with_row_context(row_list, row, document, &error))?;
         }
         if bytes > limits::DOCUMENT_BYTES_MAX {
-            return Err(Error::invalid(format!(
+            let message = format!(
                 "{}: a document has at most {} bytes, found {bytes}",
-                row_label(label, row, document),
+                row_label(row_list, row, document),
                 limits::DOCUMENT_BYTES_MAX
-            ))
-            .with_fact(Fact::Row(row)));
+            );
+            return Err(row_list.locate(row, Error::invalid(message)));
         }
         rows.end_row(id);
     }

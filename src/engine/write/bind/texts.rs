@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::embedding::{embeddings_of, value_of};
 use super::infer::with_row_context;
 use super::normalize::Normalizer;
-use super::{PATCH_LABEL, UPSERT_LABEL, schema};
+use super::row_list::RowList;
+use super::schema;
 use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::document::{Document, RawAttributes, RawValue};
@@ -45,19 +46,23 @@ pub(crate) struct PendingText {
 }
 
 impl PendingText {
-    /// The label of its part of the write, its index there, and its document; `None` for a patch by filter.
-    fn place<'a>(&self, write: &'a WriteBatch) -> Option<(&'static str, usize, &'a Document)> {
+    /// The list that holds the text, the index there, and the document; `None` for a patch by filter.
+    fn place<'a>(&self, write: &'a WriteBatch) -> Option<(RowList, usize, &'a Document)> {
         let mut row = self.position;
-        for (label, documents) in [
-            (UPSERT_LABEL, write.upserts()),
-            (PATCH_LABEL, write.patches()),
+        for (row_list, documents) in [
+            (RowList::Upserts, write.upserts()),
+            (RowList::Patches, write.patches()),
         ] {
             match documents.get(row) {
-                Some(document) => return Some((label, row, document)),
+                Some(document) => return Some((row_list, row, document)),
                 None => row -= documents.len(),
             }
         }
-        Some(("operation", row, &write.operations()?.get(row)?.document))
+        Some((
+            RowList::Operations,
+            row,
+            &write.operations()?.get(row)?.document,
+        ))
     }
 
     /// The id of its document; `None` for a patch by filter.
@@ -68,10 +73,10 @@ impl PendingText {
     /// Names its row and id in an error.
     pub(crate) fn locate(&self, write: &WriteBatch, error: Error) -> Error {
         match self.place(write) {
-            Some((label, row, document)) => {
+            Some((row_list, row, document)) => {
                 let facts = error.facts().iter().cloned();
                 facts.fold(
-                    with_row_context(label, row, document, &error),
+                    with_row_context(row_list, row, document, &error),
                     Error::with_fact,
                 )
             }

@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 
 use super::infer::{self, InferredIntegers};
 use super::normalize::Normalizer;
+use super::row_list::RowList;
 use super::vectors::NewVectors;
 use super::{long_text, rows, schema};
 use crate::error::Result;
 use crate::types::document::{Document, RawAttributes, RawValue};
 use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, DocId, FullText, NamespaceSchema, ScalarType, Timestamp};
-
-/// The label of a document in error messages.
-const DOCUMENT_LABEL: &str = "document";
 
 /// A schema that grows with each valid document of a write.
 #[derive(Debug)]
@@ -66,7 +64,12 @@ impl<'a> Validator<'a> {
             id: RawValue::Null,
             attributes,
         }];
-        infer::infer(&mut new_schema, DOCUMENT_LABEL, &documents, &mut integers)?;
+        infer::infer(
+            &mut new_schema,
+            RowList::Document,
+            &documents,
+            &mut integers,
+        )?;
         if self.write.indexes_new_text {
             index_new_text(&self.schema, &mut new_schema);
         }
@@ -76,7 +79,7 @@ impl<'a> Validator<'a> {
         let mut set_rows = is_patch.then(BTreeMap::new);
         rows::build_rows(
             &new_schema,
-            DOCUMENT_LABEL,
+            RowList::Document,
             &documents,
             vec![id.clone()],
             set_rows.as_mut(),
