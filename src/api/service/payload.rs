@@ -105,6 +105,7 @@ impl Payload {
             .settings
             .max_body_bytes
             .min(limits::REQUEST_BODY_BYTES_MAX as u64);
+        let budget = budget_for(budget, body.length);
         let mut buffer = read(budget, body.stream, body.length, limit).await?;
         if body.is_gzip {
             buffer = CpuShare::scope(share.clone(), gunzip(&service_parts.compute, buffer, limit))
@@ -124,6 +125,7 @@ impl Payload {
         budget: MemoryBudget,
         bytes: Bytes,
     ) -> Result<Self> {
+        let budget = budget_for(budget, Some(bytes.len() as u64));
         let permit = budget.reserve(bytes.len() as u64).await?;
         Ok(Self {
             bytes,
@@ -179,6 +181,15 @@ impl Payload {
             }
             CpuShare::scope(share, async { compute.run(parse_body).await }).await?
         })
+    }
+}
+
+/// Lets a body that is known to be small pass the large ones.
+fn budget_for(budget: MemoryBudget, length: Option<u64>) -> MemoryBudget {
+    if length.is_some_and(|bytes| bytes <= INLINE_BYTES_MAX as u64) {
+        budget.for_small_request()
+    } else {
+        budget
     }
 }
 

@@ -16,6 +16,9 @@ const UNIT_BYTES: u64 = 4 << 10;
 /// Retry delay suggested to rejected callers, milliseconds.
 const RETRY_AFTER_MS: u64 = 1_000;
 
+/// The spare room for small requests is the budget divided by this number.
+const SPARE_DIVISOR: usize = 16;
+
 /// The time between two attempts of a reservation that lets others pass, milliseconds.
 const ATTEMPT_PAUSE_MS: u64 = 10;
 /// The longest wait of a response for room under the limit of the process, milliseconds. A refusal would waste the query's work.
@@ -35,6 +38,9 @@ pub struct MemoryBudget {
     /// The shares that reservations count against too.
     shares: Vec<Arc<Semaphore>>,
     holder_shares: Arc<HolderShares>,
+    /// Room beside the budget, so that large requests which fill the budget keep no small one out.
+    spare_units: Arc<Semaphore>,
+    may_use_spare: bool,
 }
 
 /// The shares of a budget that are in use, by holder.
@@ -135,6 +141,18 @@ impl MemoryBudget {
                 budget_units: total_units,
                 shares: Mutex::default(),
             }),
+            spare_units: Arc::new(Semaphore::new(total_units as usize / SPARE_DIVISOR)),
+            may_use_spare: false,
+        }
+    }
+
+    /// Returns this budget for a small request, which takes spare room while the budget or a share is full. Not for a [`Lease`],
+    /// whose permits must have one origin.
+    #[must_use]
+    pub fn for_small_request(self) -> Self {
+        Self {
+            may_use_spare: true,
+            ..self
         }
     }
 
@@ -179,6 +197,11 @@ impl MemoryBudget {
             .ok()
             .filter(|units| *units <= self.total_units)
             .ok_or_else(|| self.too_large_error(bytes))?;
+        if self.may_use_spare
+            && let Ok(permit) = self.try_take(bytes, 0)
+        {
+            return self.with_room(permit, self.wait_ms).await;
+        }
         let acquire = async {
             // Shares come first, so that a holder above its share does not block the queue of the whole budget.
             let mut shares = Vec::new();
@@ -260,12 +283,18 @@ impl MemoryBudget {
             let permit = Arc::clone(semaphore).try_acquire_many_owned(units);
             permit.map_err(|_| self.exhausted_error(bytes, 0))
         };
-        Ok(Permit {
-            bytes,
-            claim: None,
-            shares: self.shares.iter().map(acquire).collect::<Result<_>>()?,
-            units: acquire(&self.units)?,
-        })
+        let take = |shares: &[Arc<Semaphore>], pool| {
+            Ok(Permit {
+                bytes,
+                claim: None,
+                shares: shares.iter().map(acquire).collect::<Result<_>>()?,
+                units: acquire(pool)?,
+            })
+        };
+        match take(&self.shares, &self.units) {
+            Err(_) if self.may_use_spare => take(&[], &self.spare_units),
+            outcome => outcome,
+        }
     }
 
     /// Bytes currently free. For metrics only.
@@ -331,6 +360,20 @@ mod tests {
         assert_eq!(error.kind(), ErrorKind::Unavailable);
         assert_eq!(error.retry_after_ms(), Some(RETRY_AFTER_MS));
         assert!(error.message().contains("bodies"), "{}", error.message());
+    }
+
+    #[tokio::test]
+    async fn small_requests_take_a_sixteenth_beside_a_full_budget_or_share() {
+        let whole_budget = MemoryBudget::new("bodies", 128 << 10, 1);
+        for budget in [whole_budget.share("a key", 4), whole_budget] {
+            let _large = budget.reserve(budget.total_bytes()).await.expect("fits");
+            let small = budget.clone().for_small_request();
+            let _body = small.reserve(4 << 10).await.expect("spare room");
+            let _parsed = small.try_reserve(4 << 10, 4 << 10).expect("spare room");
+            for refusal in [small.reserve(1).await, budget.reserve(1).await] {
+                assert_eq!(refusal.expect_err("full").kind(), ErrorKind::Unavailable);
+            }
+        }
     }
 
     #[tokio::test]

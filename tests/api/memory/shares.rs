@@ -147,6 +147,24 @@ async fn stalled_request_bodies_hold_at_most_their_keys_memory_share() {
 }
 
 #[tokio::test]
+async fn small_request_passes_large_bodies_that_fill_a_share_or_the_whole_budget() {
+    let (app, [a, _]) = server().await;
+    let mut open = Vec::new();
+    for key in [a.as_str(), ""] {
+        while let Ok(stalled) = OpenRequest::start(&app, key, QUERY, vec![b' '; MIB]).await {
+            open.push(stalled);
+        }
+        assert_eq!(query(&app, key, "a").await, 503, "without a length");
+        let body = json!({"rank_by": ["id", "asc"], "limit": 1}).to_string();
+        let small = Request::post(QUERY)
+            .header("authorization", format!("Bearer {key}"))
+            .header("content-length", body.len());
+        let (status, _, answer) = send(&app, small.body(body.into()).expect("a request")).await;
+        assert_eq!(status, 200, "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn stalled_bulk_loads_of_an_operator_leave_memory_for_queries() {
     let (app, [_, b]) = server().await;
     let mut open = Vec::new();
