@@ -101,11 +101,7 @@ impl Census {
                     *next_ms = clock.monotonic_ms() + pause_ms;
                 }
             };
-            tokio::select! {
-                biased;
-                () = census.shared.shutdown.triggered() => {}
-                () = update => {}
-            }
+            census.shared.shutdown.unless_triggered(update).await;
             Ok(())
         });
         within_ms(WAIT_MS, update).await;

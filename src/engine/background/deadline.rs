@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
+use futures::future::join;
+
 use super::Jobs;
 use crate::boxed;
 use crate::error::{Code, Error, Result};
 use crate::lsm::erasure_rules::Deadline;
 use crate::maintain::erasure::meet_deadline;
 use crate::runtime::clock::sleep_ms;
+use crate::runtime::periodic::{self, after_pause, first_after};
 use crate::types::NamespaceName;
 use crate::write::expiry;
 
@@ -23,23 +26,18 @@ impl Jobs {
             return;
         };
         let interval_ms = deadline.check_interval_ms();
-        let passes = async {
-            let jitter_ms =
-                shared.entropy.next_u128() % u128::from(interval_ms.min(FIRST_PASS_MS_MAX));
-            sleep_ms(jitter_ms as u64).await;
-            loop {
-                let (outcome, ()) = futures::join!(self.pass(deadline), sleep_ms(interval_ms));
-                outcome.unwrap_or_else(|error| self.report_erasure_failure(None, &error));
-            }
+        let jitter_ms = shared.entropy.next_u128() % u128::from(interval_ms.min(FIRST_PASS_MS_MAX));
+        let report = |outcome: Result<()>| {
+            outcome.unwrap_or_else(|error| self.report_erasure_failure(None, &error));
         };
-        let clearings = async {
-            loop {
-                let outcome = self.catalog.clear_caches_if_due(0).await;
-                outcome.unwrap_or_else(|error| self.report_erasure_failure(None, &error));
-                sleep_ms(interval_ms / 8 + 1).await;
-            }
-        };
-        let work = futures::future::join(passes, clearings);
+        // The interval counts from the start of a pass.
+        let passes = periodic::run(first_after(jitter_ms as u64, after_pause(0)), || async {
+            report(join(self.pass(deadline), sleep_ms(interval_ms)).await.0);
+        });
+        let clearings = periodic::run(first_after(0, after_pause(interval_ms / 8 + 1)), || async {
+            report(self.catalog.clear_caches_if_due(0).await);
+        });
+        let work = join(passes, clearings);
         shared.shutdown.unless_triggered(work).await;
     }
 

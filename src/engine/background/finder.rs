@@ -109,10 +109,8 @@ impl Finder {
                 () = self.jobs.dirtied(), if may_put => {}
                 () = sleep_ms(wait_ms) => {}
             }
-            tokio::select! {
-                biased;
-                () = stop.triggered() => break,
-                () = self.step() => {}
+            if stop.unless_triggered(self.step()).await.is_none() {
+                break;
             }
         }
         self.take_notes();

@@ -127,13 +127,8 @@ impl Jobs {
             for namespace in self.catalog.open_namespaces() {
                 expiry::maintain_or_warn(&namespace).await;
             }
-            Ok(())
         };
-        let rounds = periodic::repeat(
-            periodic::after_pause(interval_ms),
-            "maintenance has failed",
-            maintain_all,
-        );
+        let rounds = periodic::run(periodic::after_pause(interval_ms), maintain_all);
         self.shared.shutdown.unless_triggered(rounds).await;
     }
 }

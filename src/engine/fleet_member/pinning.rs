@@ -17,6 +17,7 @@ use crate::lsm::settings;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, View, WarmProgress};
 use crate::peers::{Fleet, Member};
+use crate::runtime::periodic;
 use crate::types::{NamespaceName, Timestamp};
 
 const ROUND_MS: u64 = 1_000;
@@ -136,23 +137,28 @@ impl FleetMember {
 
     /// Runs for ever. A finished warm-up is forgotten after a while, so what was evicted is loaded again.
     pub(super) async fn keep_pinned_warm(&self, fleet: &Fleet) {
-        while self.shared.is_ready() {
-            let marked_names = fleet.pinned_names.lock().clone();
-            for namespace in self.active_namespaces() {
-                if is_pinned(&namespace.view()) && !marked_names.contains(&namespace.name) {
-                    self.mark_pinned(&namespace.name).await;
-                }
-            }
-            let mut warm_names = BTreeSet::new();
-            for name in marked_names.into_iter().take(PINNED_MAX) {
-                // A failure shows in the status.
-                if self.keep_warm(fleet, &name).await.unwrap_or(false) {
-                    warm_names.insert(name);
-                }
-            }
-            *fleet.warm_names.lock() = warm_names;
-            self.shared.next_tick(ROUND_MS).await;
+        let schedule = periodic::first_after(0, periodic::on_ticks(&*self.shared.clock, ROUND_MS));
+        periodic::run(schedule, || self.warm_pinned(fleet)).await;
+    }
+
+    async fn warm_pinned(&self, fleet: &Fleet) {
+        if !self.shared.is_ready() {
+            return;
         }
+        let marked_names = fleet.pinned_names.lock().clone();
+        for namespace in self.active_namespaces() {
+            if is_pinned(&namespace.view()) && !marked_names.contains(&namespace.name) {
+                self.mark_pinned(&namespace.name).await;
+            }
+        }
+        let mut warm_names = BTreeSet::new();
+        for name in marked_names.into_iter().take(PINNED_MAX) {
+            // A failure shows in the status.
+            if self.keep_warm(fleet, &name).await.unwrap_or(false) {
+                warm_names.insert(name);
+            }
+        }
+        *fleet.warm_names.lock() = warm_names;
     }
 
     /// Returns whether this server holds a share of the namespace and has loaded it.

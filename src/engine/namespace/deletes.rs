@@ -51,12 +51,9 @@ impl Namespace {
     pub(crate) fn spawn_delete_lookup(self: &Arc<Self>, view: Arc<View>) {
         let namespace = Arc::clone(self);
         self.shared.tasks.spawn(CpuShare::inherit(async move {
-            tokio::select! {
-                biased;
-                () = namespace.shared.shutdown.triggered() => {}
-                // A query meets the same error, and reports it.
-                _ = namespace.live_rows(&view) => {}
-            }
+            let shutdown = &namespace.shared.shutdown;
+            // A query meets the same error, and reports it.
+            shutdown.unless_triggered(namespace.live_rows(&view)).await;
         }));
     }
 

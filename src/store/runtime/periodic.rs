@@ -22,6 +22,23 @@ pub fn on_ticks(clock: &dyn Clock, interval_ms: u64) -> impl Schedule {
     move || ms_until_tick(clock, interval_ms)
 }
 
+/// A first run after `first_pause_ms`, and then as `schedule` has it.
+pub fn first_after(first_pause_ms: u64, mut schedule: impl Schedule) -> impl Schedule {
+    let mut first_pause_ms = Some(first_pause_ms);
+    move || first_pause_ms.take().unwrap_or_else(&mut schedule)
+}
+
+/// Runs a job for ever that reports its own failures. Cancel safe if the job is.
+pub async fn run<Run: Future<Output = ()>>(
+    mut schedule: impl Schedule,
+    mut job: impl FnMut() -> Run,
+) {
+    loop {
+        sleep_ms(schedule()).await;
+        job().await;
+    }
+}
+
 /// Runs a job for ever. Logs `failure` for each new cause, and again every ten minutes. Cancel safe if the job is.
 pub async fn repeat<Run: Future<Output = Result<()>>>(
     mut schedule: impl Schedule,
@@ -81,6 +98,17 @@ mod tests {
         };
         within_ms(10_500, repeat(after_pause(1_000), "cannot run", job)).await;
         assert_eq!(n_runs, 10);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn first_pause_replaces_only_the_first_of_a_schedule() {
+        let mut n_runs = 0;
+        let job = || {
+            n_runs += 1;
+            std::future::ready(())
+        };
+        within_ms(2_500, run(first_after(100, after_pause(1_000)), job)).await;
+        assert_eq!(n_runs, 3);
     }
 
     #[test]

@@ -122,10 +122,13 @@ async fn drop_damaged_and_build(namespace: &Arc<Namespace>) -> Result<bool> {
     {
         return Ok(false);
     }
-    tokio::select! {
-        biased;
-        () = namespace.shared.shutdown.triggered() => return Ok(false),
-        () = wait_until_quiet(namespace) => {}
+    let shutdown = &namespace.shared.shutdown;
+    if shutdown
+        .unless_triggered(wait_until_quiet(namespace))
+        .await
+        .is_none()
+    {
+        return Ok(false);
     }
     let _running = namespace.vector_builder.run_lock.lock().await;
     // An append would fail on damage that was found during the wait.
