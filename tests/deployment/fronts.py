@@ -6,10 +6,17 @@ import struct
 import threading
 from socketserver import BaseRequestHandler, UDPServer
 
+import grpc
 from processes import ROOT, eventually, free_address, http
 
 HAPROXY_CONFIG = ROOT / "deploy/haproxy/haproxy.cfg"
 TYPE_A = 1
+
+
+def grpc_is_serving(address, metadata=None):
+    """Calls the health service, whose messages are too small to need generated code."""
+    with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
+        return channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=30, metadata=metadata) == b"\x08\x01"
 
 
 class Lookup(BaseRequestHandler):

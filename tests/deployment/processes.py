@@ -13,8 +13,6 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-import grpc
-
 ROOT = Path(__file__).parents[2]
 BINARY = os.environ["ELACSYM_BIN"]
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -38,12 +36,6 @@ def http(url, body=None, headers=None):
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
-
-
-def grpc_is_serving(address, metadata=None):
-    """Calls the health service, whose messages are too small to need generated code."""
-    with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
-        return channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=30, metadata=metadata) == b"\x08\x01"
 
 
 def eventually(check, seconds=60):

@@ -16,8 +16,8 @@ from urllib.parse import urlencode
 import pytest
 import yaml
 from collector import Collector
-from fronts import HAPROXY_CONFIG, HAProxy
-from processes import BINARY, ROOT, Processes, Server, eventually, free_address, grpc_is_serving, http
+from fronts import HAPROXY_CONFIG, HAProxy, grpc_is_serving
+from processes import BINARY, ROOT, Processes, Server, eventually, free_address, http
 
 IMAGE = (ROOT / "Dockerfile").read_text()
 IMAGE_SETTINGS = dict(re.findall(r"(ELACSYM_\w+)=(\S+)", IMAGE.split("\nENV ")[1]))

@@ -8,8 +8,8 @@ from contextlib import ExitStack, closing
 from http.client import HTTPConnection, HTTPSConnection
 
 import pytest
-from fronts import HAPROXY_CONFIG, HAProxy
-from processes import ROOT, eventually, free_address, grpc_is_serving, http
+from fronts import HAPROXY_CONFIG, HAProxy, grpc_is_serving
+from processes import ROOT, eventually, free_address, http
 from proxy import Proxy, Request
 
 NGINX_CONFIG = (ROOT / "deploy/nginx/elacsym.conf").read_text()

@@ -8,8 +8,8 @@ import tomllib
 import pytest
 import yaml
 from cluster import Cluster
-from fronts import HAProxy
-from processes import BINARY, ROOT, Processes, Server, free_address, grpc_is_serving, http
+from fronts import HAProxy, grpc_is_serving
+from processes import BINARY, ROOT, Processes, Server, free_address, http
 
 CHART, MANIFESTS = ROOT / "deploy/helm/elacsym", ROOT / "deploy/kubernetes"
 KEY = "operator-key"

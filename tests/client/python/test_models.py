@@ -65,7 +65,7 @@ def client_retries_an_outage_but_not_a_refusal(fixture: Fixture) -> None:
     equal(fixture.provider.statuses, [503])
     ns.write(patch_rows=patch)
     equal(fixture.provider.statuses, [])
-    assert KEY not in pathlib.Path(fixture.server.log.name).read_text()
+    assert KEY not in fixture.server.log()
 
 
 def killed_server_comes_back_without_calling_the_model(fixture: Fixture) -> None:
