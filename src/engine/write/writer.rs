@@ -23,6 +23,37 @@ pub(crate) enum Committer {
     Preferred,
 }
 
+/// A write, and what its attempts share.
+struct PendingWrite<'a> {
+    committer: Committer,
+    name: &'a NamespaceName,
+    request: WriteRequest,
+    paid: &'a PaidVectors,
+    /// Set by the first attempt that needs a model.
+    charge: OnceLock<ModelCharge<'a>>,
+    has_prepared_again: AtomicBool,
+}
+
+impl PendingWrite<'_> {
+    /// Decides whether the result of an attempt ends the write.
+    fn conclude(
+        &self,
+        namespace: Arc<Namespace>,
+        result: Result<WriteOutcome>,
+    ) -> Result<Attempt<WriteOutcome>> {
+        // The refusal has brought this server's view up to date.
+        if result
+            .as_ref()
+            .is_err_and(|error| error.code() == Code::SchemaChanged)
+            && !self.has_prepared_again.swap(true, Ordering::Relaxed)
+        {
+            return Ok(Attempt::Again);
+        }
+        let result = result.inspect_err(|error| maintain::consider_repair(&namespace, error));
+        Attempt::from_outcome(namespace, result)
+    }
+}
+
 /// The writes of a node, by the names of their namespaces.
 #[derive(Debug, Clone, ThreadSafe)]
 pub struct Writer {
@@ -78,89 +109,24 @@ impl Writer {
         batch.author = batch
             .author
             .filter(|_| self.shared.options.records_authors());
-        let request = WriteRequest {
-            batch: Arc::new(batch),
-            key,
+        let write = PendingWrite {
+            committer,
+            name,
+            request: WriteRequest {
+                batch: Arc::new(batch),
+                key,
+            },
+            paid,
+            charge: OnceLock::new(),
+            has_prepared_again: AtomicBool::new(false),
         };
-        let (charge, has_prepared_again) = (OnceLock::new(), AtomicBool::new(false));
-        let conclude = |namespace: Arc<Namespace>, result: Result<WriteOutcome>| {
-            // The refusal has brought this server's view up to date.
-            if result
-                .as_ref()
-                .is_err_and(|error| error.code() == Code::SchemaChanged)
-                && !has_prepared_again.swap(true, Ordering::Relaxed)
-            {
-                return Ok(Attempt::Again);
-            }
-            let result = result.inspect_err(|error| maintain::consider_repair(&namespace, error));
-            Attempt::from_outcome(namespace, result)
-        };
-        let attempt = || async {
-            let namespace = self.catalog.find(name).await?;
-            let schema = namespace.as_ref().map_or_else(Arc::default, |namespace| {
-                Arc::clone(&namespace.view().schema)
-            });
-            let preparation = if embed::is_needed(Some(&schema), &request.batch) {
-                let payment = Payment {
-                    meter: &charge
-                        .get_or_init(|| ModelCharge::new(&self.catalog, name, false))
-                        .meter,
-                    paid,
-                    may_skip: !has_prepared_again.load(Ordering::Relaxed),
-                };
-                self.embed_write(name, namespace.as_ref(), &request, payment)
-                    .await
-            } else {
-                let memory =
-                    super::growth::reserve(&self.shared, name, &schema, &request.batch).await;
-                memory.map(|memory| {
-                    (
-                        request.clone(),
-                        WriteTerms {
-                            memory,
-                            writable_ids: None,
-                        },
-                    )
-                })
-            };
-            let (request, terms) = match (preparation, &namespace) {
-                (Err(error), Some(namespace)) => {
-                    return conclude(Arc::clone(namespace), Err(error));
-                }
-                (preparation, _) => preparation?,
-            };
-            let encryption = request.batch.encryption.as_ref();
-            let namespace = match namespace {
-                Some(namespace) => namespace,
-                None => match self.check_first_write(name, &request, &terms).await? {
-                    FirstWrite::Failure(outcome) => return Ok(Attempt::Done(outcome)),
-                    FirstWrite::Creation(..) => {
-                        let key = encryption.and_then(Encryption::key);
-                        self.catalog.find_or_create_with(name, key).await?
-                    }
-                },
-            };
-            if let Some(encryption) = encryption
-                && let Err(error) = namespace.check_encryption(encryption).await
-            {
-                return conclude(namespace, Err(error));
-            }
-            // Another server would not know which vectors are placeholders.
-            if committer == Committer::Preferred
-                && terms.writable_ids.is_none()
-                && let Some(outcome) = super::forward(&namespace, &request).await?
-            {
-                return Ok(Attempt::Done(outcome));
-            }
-            let result = super::write_on_terms(&namespace, request, terms).await;
-            conclude(namespace, result)
-        };
-        let result = self.catalog.retry(name, attempt).await;
-        if let Some(charge) = charge.get() {
+        let result = self.catalog.retry(name, || self.attempt(&write)).await;
+        let charge = write.charge.get();
+        if let Some(charge) = charge {
             *paid.unread.lock() += charge.meter.unread();
         }
         let result = result.map(|outcome| WriteOutcome {
-            embedding: charge.get().and_then(|charge| charge.meter.embedding()),
+            embedding: charge.and_then(|charge| charge.meter.embedding()),
             ..outcome
         });
         let seconds = self.shared.clock.seconds_since(began_us);
@@ -174,6 +140,70 @@ impl Writer {
             result.is_err(),
         );
         self.shared.inspect_damage(result)
+    }
+
+    /// Prepares a write, creates its namespace if need be, and then forwards or commits the write.
+    async fn attempt<'a>(&'a self, write: &PendingWrite<'a>) -> Result<Attempt<WriteOutcome>> {
+        let name = write.name;
+        let namespace = self.catalog.find(name).await?;
+        let preparation = self.prepare(write, namespace.as_ref()).await;
+        let (request, terms) = match (preparation, &namespace) {
+            (Err(error), Some(namespace)) => {
+                return write.conclude(Arc::clone(namespace), Err(error));
+            }
+            (preparation, _) => preparation?,
+        };
+        let encryption = request.batch.encryption.as_ref();
+        let namespace = match namespace {
+            Some(namespace) => namespace,
+            None => match self.check_first_write(name, &request, &terms).await? {
+                FirstWrite::Failure(outcome) => return Ok(Attempt::Done(outcome)),
+                FirstWrite::Creation(..) => {
+                    let key = encryption.and_then(Encryption::key);
+                    self.catalog.find_or_create_with(name, key).await?
+                }
+            },
+        };
+        if let Some(encryption) = encryption
+            && let Err(error) = namespace.check_encryption(encryption).await
+        {
+            return write.conclude(namespace, Err(error));
+        }
+        // Another server would not know which vectors are placeholders.
+        if write.committer == Committer::Preferred
+            && terms.writable_ids.is_none()
+            && let Some(outcome) = super::forward(&namespace, &request).await?
+        {
+            return Ok(Attempt::Done(outcome));
+        }
+        let result = super::write_on_terms(&namespace, request, terms).await;
+        write.conclude(namespace, result)
+    }
+
+    /// Has the texts of a write embedded, and reserves the memory that the write grows into.
+    async fn prepare<'a>(
+        &'a self,
+        write: &PendingWrite<'a>,
+        namespace: Option<&Arc<Namespace>>,
+    ) -> Result<(WriteRequest, WriteTerms)> {
+        let PendingWrite { name, request, .. } = write;
+        let schema = namespace.map_or_else(Arc::default, |namespace| {
+            Arc::clone(&namespace.view().schema)
+        });
+        if embed::is_needed(Some(&schema), &request.batch) {
+            let new_charge = || ModelCharge::new(&self.catalog, name, false);
+            let payment = Payment {
+                meter: &write.charge.get_or_init(new_charge).meter,
+                paid: write.paid,
+                may_skip: !write.has_prepared_again.load(Ordering::Relaxed),
+            };
+            return self.embed_write(name, namespace, request, payment).await;
+        }
+        let terms = WriteTerms {
+            memory: super::growth::reserve(&self.shared, name, &schema, &request.batch).await?,
+            writable_ids: None,
+        };
+        Ok((request.clone(), terms))
     }
 
     /// Gives a write the vectors of its texts, unless its caller may not create the namespace that it needs.
