@@ -118,6 +118,13 @@ pub fn enforce(
         .limit_bytes
         .set(i64::try_from(budgets.limit_bytes).unwrap_or(i64::MAX));
     tracing::info!(bytes = budgets.limit_bytes, "memory limit");
+    let available_bytes = memory::memory_bytes();
+    if budgets.limit_bytes > available_bytes {
+        tracing::warn!(
+            available_bytes,
+            "`memory.limit` is above the memory of the machine or container, which may kill the server: lower it, or set it to `0B`"
+        );
+    }
     for setting in budgets.oversized_settings() {
         tracing::warn!(
             setting,
