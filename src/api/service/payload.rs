@@ -27,6 +27,13 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 /// Initial buffer capacity; doubles as needed.
 const GROW_BYTES_MIN: u64 = 64 << 10;
 
+/// The size from which a buffer waits for its turn in a crowded budget.
+const TURN_BYTES_MIN: u64 = 1 << 20;
+/// The usual memory of a body with its parsed form, relative to the body.
+const USUAL_EXPANSION: u64 = 2;
+/// The usual size of a decompressed body, relative to the compressed one.
+const USUAL_GZIP_RATIO: u64 = 4;
+
 /// Largest response exempt from the memory budget; connection buffers are larger anyway.
 const FREE_RESPONSE_BYTES: usize = 64 << 10;
 
@@ -106,11 +113,13 @@ impl Payload {
             .max_body_bytes
             .min(limits::REQUEST_BODY_BYTES_MAX as u64);
         let budget = budget_for(budget, body.length);
-        let mut buffer = read(budget, body.stream, body.length, limit).await?;
+        let buffer = Buffer::new(budget, expected_memory(&body));
+        let mut buffer = read(buffer, body.stream, body.length, limit).await?;
         if body.is_gzip {
             buffer = CpuShare::scope(share.clone(), gunzip(&service_parts.compute, buffer, limit))
                 .await?;
         }
+        buffer.permits.extend(buffer.turn);
         Ok(Self {
             bytes: buffer.bytes.into(),
             permits: buffer.permits,
@@ -193,9 +202,15 @@ fn budget_for(budget: MemoryBudget, length: Option<u64>) -> MemoryBudget {
     }
 }
 
+/// Estimates the memory that a request will take, if the length of its body is known.
+fn expected_memory(body: &Body) -> Option<u64> {
+    let ratio = if body.is_gzip { USUAL_GZIP_RATIO } else { 1 };
+    Some(body.length?.saturating_mul(ratio * USUAL_EXPANSION))
+}
+
 /// Reads a body. Memory is reserved as bytes arrive: announcing a length costs a client nothing.
 async fn read(
-    budget: MemoryBudget,
+    mut buffer: Buffer,
     mut frames: ByteStream,
     length: Option<u64>,
     limit: u64,
@@ -203,7 +218,6 @@ async fn read(
     if let Some(bytes) = length.filter(|bytes| *bytes > limit) {
         return Err(too_large("the body", limit, &bytes.to_string()));
     }
-    let mut buffer = Buffer::new(budget);
     while let Some(frame) = within_ms(IDLE_MS, frames.next())
         .await
         .ok_or_else(stalled)?
@@ -227,14 +241,19 @@ struct Buffer {
     bytes: Vec<u8>,
     permits: Vec<Permit>,
     budget: MemoryBudget,
+    /// The memory for which the request would wait for a turn. `None` if it has waited, or its size is unknown.
+    turn_bytes: Option<u64>,
+    turn: Option<Permit>,
 }
 
 impl Buffer {
-    fn new(budget: MemoryBudget) -> Self {
+    fn new(budget: MemoryBudget, turn_bytes: Option<u64>) -> Self {
         Self {
             bytes: Vec::new(),
             permits: Vec::new(),
             budget,
+            turn_bytes,
+            turn: None,
         }
     }
 
@@ -253,10 +272,19 @@ impl Buffer {
             .max(GROW_BYTES_MIN)
             .min(limit.min(budget_bytes))
             .max(bytes);
-        let extra_permit = self
-            .budget
-            .reserve(capacity.saturating_sub(held_bytes))
-            .await?;
+        let extra_bytes = capacity.saturating_sub(held_bytes);
+        if capacity >= TURN_BYTES_MIN
+            && self.budget.is_crowded(extra_bytes)
+            && let Some(turn_bytes) = self.turn_bytes.take()
+        {
+            self.turn = self.budget.wait_for_turn(turn_bytes).await;
+            if self.turn.is_none() {
+                // A body that cannot finish would only take the memory of those that have a turn.
+                let missing_bytes = turn_bytes.min(budget_bytes).saturating_sub(held_bytes);
+                drop(self.budget.try_reserve(missing_bytes, held_bytes)?);
+            }
+        }
+        let extra_permit = self.budget.reserve(extra_bytes).await?;
         self.permits.push(extra_permit);
         // Both limits are far below `usize::MAX`.
         self.bytes
@@ -269,7 +297,8 @@ impl Buffer {
 /// exhaust memory.
 async fn gunzip(compute: &ComputePool, compressed: Buffer, limit: u64) -> Result<Buffer> {
     let mut decoder = MultiGzDecoder::new(Cursor::new(compressed.bytes));
-    let mut output = Buffer::new(compressed.budget);
+    let mut output = Buffer::new(compressed.budget, compressed.turn_bytes);
+    output.turn = compressed.turn;
     loop {
         // One extra byte distinguishes a body over the limit from one exactly at it.
         let min_bytes = output.bytes.len() as u64 + 1;
@@ -306,4 +335,27 @@ fn too_large(subject: &str, limit: u64, size_text: &str) -> Error {
     Error::new(ErrorKind::TooLarge, Code::BodyTooLarge, message)
         .with_fact(Fact::Limit(limit))
         .with_fact(Fact::Found(size_text.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[tokio::test(start_paused = true)]
+    async fn body_that_gets_no_turn_goes_on_only_if_all_of_it_fits() {
+        let budget = MemoryBudget::new("bodies", 64 * MIB, 1);
+        let _turn = budget.wait_for_turn(u64::MAX).await.expect("the first");
+        let _held = budget.reserve(40 * MIB).await.expect("fits");
+        for (expected_bytes, refusal) in [
+            (24 * MIB, None),
+            (25 * MIB, Some(ErrorKind::Unavailable)),
+            (u64::MAX, Some(ErrorKind::Unavailable)),
+        ] {
+            let mut buffer = Buffer::new(budget.clone(), Some(expected_bytes));
+            let outcome = buffer.grow(MIB, 12 * MIB).await;
+            assert_eq!(outcome.err().map(|error| error.kind()), refusal);
+        }
+    }
 }

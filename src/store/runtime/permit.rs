@@ -19,6 +19,13 @@ const RETRY_AFTER_MS: u64 = 1_000;
 /// The spare room for small requests is the budget divided by this number.
 const SPARE_DIVISOR: usize = 16;
 
+/// Large bodies take turns once the budget divided by this number is in use.
+const CROWDED_DIVISOR: usize = 4;
+/// The turns that run at once may need the budget divided by this number.
+const TURNS_DIVISOR: u32 = 2;
+/// The longest wait for a turn, milliseconds. After it a body goes on without one, since the turns may belong to stalled senders.
+const TURN_WAIT_MS: u64 = 10_000;
+
 /// The time between two attempts of a reservation that lets others pass, milliseconds.
 const ATTEMPT_PAUSE_MS: u64 = 10;
 /// The longest wait of a response for room under the limit of the process, milliseconds. A refusal would waste the query's work.
@@ -41,13 +48,33 @@ pub struct MemoryBudget {
     /// Room beside the budget, so that large requests which fill the budget keep no small one out.
     spare_units: Arc<Semaphore>,
     may_use_spare: bool,
+    /// The queue of large bodies. Each holder of a share has its own, and so delays no other holder.
+    turns: Arc<Semaphore>,
 }
 
 /// The shares of a budget that are in use, by holder.
 #[derive(Debug)]
 struct HolderShares {
     budget_units: u32,
-    shares: Mutex<BTreeMap<String, Weak<Semaphore>>>,
+    shares: HolderSemaphores,
+    turns: HolderSemaphores,
+}
+
+/// A semaphore for each holder with a request in flight.
+#[derive(Debug, Default)]
+struct HolderSemaphores(Mutex<BTreeMap<String, Weak<Semaphore>>>);
+
+impl HolderSemaphores {
+    fn get_or_create(&self, holder: &str, units: u32) -> Arc<Semaphore> {
+        let mut semaphores = self.0.lock();
+        let existing = semaphores.get(holder).and_then(Weak::upgrade);
+        existing.unwrap_or_else(|| {
+            semaphores.retain(|_, semaphore| semaphore.strong_count() > 0);
+            let semaphore = Arc::new(Semaphore::new(units as usize));
+            semaphores.insert(holder.to_owned(), Arc::downgrade(&semaphore));
+            semaphore
+        })
+    }
 }
 
 /// A memory reservation, released on drop.
@@ -139,10 +166,12 @@ impl MemoryBudget {
             shares: Vec::new(),
             holder_shares: Arc::new(HolderShares {
                 budget_units: total_units,
-                shares: Mutex::default(),
+                shares: HolderSemaphores::default(),
+                turns: HolderSemaphores::default(),
             }),
             spare_units: Arc::new(Semaphore::new(total_units as usize / SPARE_DIVISOR)),
             may_use_spare: false,
+            turns: Arc::new(Semaphore::new((total_units / TURNS_DIVISOR) as usize)),
         }
     }
 
@@ -168,20 +197,38 @@ impl MemoryBudget {
 
     /// Returns this budget for a `holder`, all of whose reservations together may take `eighths` of the whole.
     pub fn share(&self, holder: &str, eighths: u32) -> Self {
-        let units = self.holder_shares.budget_units / 8 * eighths.min(8);
-        let mut shares = self.holder_shares.shares.lock();
-        let existing_share = shares.get(holder).and_then(Weak::upgrade);
-        let share = existing_share.unwrap_or_else(|| {
-            // Only holders with a request in flight remain.
-            shares.retain(|_, share| share.strong_count() > 0);
-            let share = Arc::new(Semaphore::new(units as usize));
-            shares.insert(holder.to_owned(), Arc::downgrade(&share));
-            share
-        });
+        let holders = &self.holder_shares;
+        let units = holders.budget_units / 8 * eighths.min(8);
+        let share = holders.shares.get_or_create(holder, units);
         let mut budget = self.clone();
         budget.total_units = budget.total_units.min(units);
         budget.shares.push(share);
+        budget.turns = holders.turns.get_or_create(holder, self.turn_units());
         budget
+    }
+
+    fn turn_units(&self) -> u32 {
+        self.holder_shares.budget_units / TURNS_DIVISOR
+    }
+
+    /// Whether a large body should wait for its [turn](Self::wait_for_turn) before it reserves `bytes` more.
+    pub fn is_crowded(&self, bytes: u64) -> bool {
+        let budget_units = self.holder_shares.budget_units as usize;
+        let used_units = budget_units - self.units.available_permits();
+        used_units as u64 + bytes / UNIT_BYTES > (budget_units / CROWDED_DIVISOR) as u64
+    }
+
+    /// Waits for the turn of a request that reserves in steps, `expected_bytes` in all. Without turns, many such requests each
+    /// hold a part of the budget, and none can finish. The permit holds no memory. Returns `None` after a long wait.
+    pub async fn wait_for_turn(&self, expected_bytes: u64) -> Option<Permit> {
+        let units = (expected_bytes / UNIT_BYTES).min(u64::from(self.turn_units())) as u32;
+        let turn = Arc::clone(&self.turns).acquire_many_owned(units);
+        Some(Permit {
+            bytes: 0,
+            units: within_ms(TURN_WAIT_MS, turn).await?.ok()?,
+            shares: Vec::new(),
+            claim: None,
+        })
     }
 
     /// The largest reservation, bytes.
@@ -374,6 +421,17 @@ mod tests {
                 assert_eq!(refusal.expect_err("full").kind(), ErrorKind::Unavailable);
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_turn_delays_only_its_holder_and_only_for_a_while() {
+        let budget = MemoryBudget::new("bodies", 128 << 10, 1);
+        let stalled = budget.share("a", 6).wait_for_turn(u64::MAX).await;
+        assert!(stalled.is_some());
+        assert!(budget.share("b", 6).wait_for_turn(u64::MAX).await.is_some());
+        assert!(budget.share("a", 6).wait_for_turn(8 << 10).await.is_none());
+        drop(stalled);
+        assert!(budget.share("a", 6).wait_for_turn(8 << 10).await.is_some());
     }
 
     #[tokio::test]

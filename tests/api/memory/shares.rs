@@ -21,7 +21,9 @@ const SPOOL_MIB: usize = 8;
 /// A server with 64 MiB for bodies, and the keys of the namespaces `a` and `b`.
 async fn server() -> (Router, [String; 2]) {
     let mut state = state_over(engine::engine().await, &Settings::default());
-    Arc::make_mut(&mut state.settings).max_spool_bytes = (SPOOL_MIB * MIB) as u64;
+    let settings = Arc::make_mut(&mut state.settings);
+    settings.max_spool_bytes = (SPOOL_MIB * MIB) as u64;
+    settings.max_body_bytes = 32 * MIB as u64;
     let (app, mut keys) = (router(state), [String::new(), String::new()]);
     for (name, key) in ["a", "b"].into_iter().zip(&mut keys) {
         let spec = json!({"name": name, "role": "write", "namespaces": [name]});
@@ -161,6 +163,39 @@ async fn small_request_passes_large_bodies_that_fill_a_share_or_the_whole_budget
             .header("content-length", body.len());
         let (status, _, answer) = send(&app, small.body(body.into()).expect("a request")).await;
         assert_eq!(status, 200, "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn large_writes_that_together_exceed_the_budget_all_succeed() {
+    const PIECE_BYTES: usize = 256 << 10;
+    let (app, [a, _]) = server().await;
+    for key in [a.as_str(), ""] {
+        let mut writes = JoinSet::new();
+        for id in 0..10 {
+            let mut body = json!({"upsert_rows": [{"id": id}]})
+                .to_string()
+                .into_bytes();
+            body.resize(20 * MIB, b' ');
+            let write = Request::post("/v2/namespaces/a")
+                .header("authorization", format!("Bearer {key}"))
+                .header("content-length", body.len());
+            let pieces: Vec<Bytes> = body
+                .chunks(PIECE_BYTES)
+                .map(Bytes::copy_from_slice)
+                .collect();
+            // The bodies arrive side by side.
+            let frames = stream::iter(pieces).then(|piece| async {
+                tokio::task::yield_now().await;
+                Ok::<_, std::io::Error>(piece)
+            });
+            let write = write.body(Body::from_stream(frames)).expect("a request");
+            let app = app.clone();
+            writes.spawn(async move { send(&app, write).await });
+        }
+        for (status, _, answer) in writes.join_all().await {
+            assert_eq!(status, 200, "{answer}");
+        }
     }
 }
 
