@@ -30,10 +30,6 @@ jobs:
           - { platform: linux-x86_64, runner: ubuntu-24.04 }
           - { platform: macos-arm64, runner: macos-15 }
           - { platform: windows-x86_64, runner: windows-2025 }
-    env:
-      # Debug information and incremental state would fill a runner's disk.
-      CARGO_INCREMENTAL: "0"
-      CARGO_PROFILE_DEV_DEBUG: "false"
     steps:
       - name: Keep the line endings of the repository
         run: git config --global core.autocrlf false

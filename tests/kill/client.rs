@@ -100,7 +100,6 @@ impl Client {
     }
 
     /// Returns the plan of a query.
-    #[cfg(debug_assertions)]
     pub(crate) fn explain(&self, body: &Value) -> String {
         let answer = self.post(&format!("{}/explain_query", self.namespace), body);
         let body = answer.expect("an answer").body;

@@ -1,15 +1,14 @@
 //! Tests of real server processes: random kills, every failpoint, two servers competing on one directory, clean shutdown, full
 //! disks and unwritable directories.
 //!
-//! `server.rs` manages processes, `client.rs` sends requests, `journal.rs` tracks the expected data. Failpoints require debug
-//! assertions, in both the server and these tests.
+//! `server.rs` manages processes, `client.rs` sends requests, `journal.rs` tracks the expected data. Release builds have no
+//! failpoints, and skip their tests.
 
 mod beside;
 mod bucket;
 mod cache;
 mod client;
 mod demo;
-#[cfg(debug_assertions)]
 mod failpoints;
 mod full;
 mod journal;

@@ -24,7 +24,7 @@ OTHER_PAGES = {
 GUIDES = {"getting-started", "models", "python", "frameworks", "applications", "quick-reference"}
 # The pages of `docs/guides/` that need more than a server, or print figures that vary.
 OWN_TESTS = {"from-qdrant", "from-turbopuffer", "postgres", "scale-to-zero", "tuning"}
-BUILD_AND_SERVE = "cargo run --release -- serve"
+BUILD_AND_SERVE = "cargo run -- serve"
 
 
 @pytest.fixture

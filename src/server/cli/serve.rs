@@ -19,7 +19,7 @@ use crate::observability::log;
 use crate::runtime::clock::within_ms;
 use crate::runtime::shutdown::listen_for_signals;
 use crate::runtime::tasks::Tasks;
-use crate::runtime::{EventLoops, Shutdown, failpoint};
+use crate::runtime::{EventLoops, IS_QUICK_BUILD, Shutdown, failpoint};
 use crate::store;
 
 /// Serves until SIGTERM or SIGINT.
@@ -84,6 +84,11 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
             .any(|(_, address)| !address.ip().is_loopback())
     {
         tracing::info!("keys travel unencrypted unless a proxy terminates TLS: see `tls.cert`");
+    }
+    if IS_QUICK_BUILD {
+        tracing::info!(
+            "this is the quick build, which takes up to twice the CPU: `cargo run --release` makes the optimized one"
+        );
     }
     tracing::info!(store = node_parts.location, "serving");
     let scheme = if tls.is_some() { "https" } else { "http" };

@@ -8,7 +8,7 @@
 //! branches on them compile away; the variable is not read.
 
 #[cfg(debug_assertions)]
-pub use armed::{Action, Arrival, InjectedError, VARIABLE, arm, forces, reach, reach_forced};
+pub use armed::{Arrival, InjectedError, arm, forces, reach, reach_forced};
 #[cfg(not(debug_assertions))]
 pub use unarmed::{Arrival, InjectedError, arm, forces, reach, reach_forced};
 
@@ -55,107 +55,107 @@ pub enum FailPoint {
     FetchBlocks,
 }
 
+/// The environment variable that arms one point.
+pub const VARIABLE: &str = "ELACSYM_TEST_FAILPOINT";
+
+impl FailPoint {
+    /// All failpoints.
+    pub const ALL: [Self; 19] = [
+        Self::SealSlot,
+        Self::CreateSlot,
+        Self::CheckAnchor,
+        Self::ReopenLog,
+        Self::ApplyEntry,
+        Self::CreateManifest,
+        Self::PutHead,
+        Self::ClaimFlush,
+        Self::UploadFlush,
+        Self::CommitFlush,
+        Self::ClaimMerge,
+        Self::UploadMerge,
+        Self::CommitMerge,
+        Self::DeleteGarbage,
+        Self::CommitTruncation,
+        Self::DeleteLogBlock,
+        Self::CreateNameRecord,
+        Self::LinkLocalFile,
+        Self::FetchBlocks,
+    ];
+
+    /// The name used in the variable and in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::SealSlot => "w1",
+            Self::CreateSlot => "w2",
+            Self::CheckAnchor => "w3",
+            Self::ReopenLog => "w4",
+            Self::ApplyEntry => "w5",
+            Self::CreateManifest => "c1",
+            Self::PutHead => "c2",
+            Self::ClaimFlush => "f1",
+            Self::UploadFlush => "f2",
+            Self::CommitFlush => "f3",
+            Self::ClaimMerge => "k1",
+            Self::UploadMerge => "k2",
+            Self::CommitMerge => "k3",
+            Self::DeleteGarbage => "g1",
+            Self::CommitTruncation => "t1",
+            Self::DeleteLogBlock => "t2",
+            Self::CreateNameRecord => "n1",
+            Self::LinkLocalFile => "l1",
+            Self::FetchBlocks => "m1",
+        }
+    }
+}
+
+/// The effect of a failpoint when it fires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Action {
+    /// Aborts the process before the operation: no unwinding, no destructors.
+    DieBefore,
+    /// Aborts the process after the operation.
+    DieAfter,
+    /// Fails without running the operation.
+    ErrorBefore,
+    /// Runs the operation but loses its response.
+    ErrorAfter,
+    /// Hangs before the operation.
+    HangBefore,
+    /// Hangs after the operation.
+    HangAfter,
+}
+
+impl Action {
+    /// All actions.
+    pub const ALL: [Self; 6] = [
+        Self::DieBefore,
+        Self::DieAfter,
+        Self::ErrorBefore,
+        Self::ErrorAfter,
+        Self::HangBefore,
+        Self::HangAfter,
+    ];
+
+    /// The name used in the variable and in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::DieBefore => "die-before",
+            Self::DieAfter => "die-after",
+            Self::ErrorBefore => "error-before",
+            Self::ErrorAfter => "error-after",
+            Self::HangBefore => "hang-before",
+            Self::HangAfter => "hang-after",
+        }
+    }
+}
+
 #[cfg(debug_assertions)]
 mod armed {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use super::FailPoint;
+    use super::{Action, FailPoint, VARIABLE};
     use crate::error::{Error, Result};
-
-    /// The environment variable that arms one point.
-    pub const VARIABLE: &str = "ELACSYM_TEST_FAILPOINT";
-
-    impl FailPoint {
-        /// All failpoints.
-        pub const ALL: [Self; 19] = [
-            Self::SealSlot,
-            Self::CreateSlot,
-            Self::CheckAnchor,
-            Self::ReopenLog,
-            Self::ApplyEntry,
-            Self::CreateManifest,
-            Self::PutHead,
-            Self::ClaimFlush,
-            Self::UploadFlush,
-            Self::CommitFlush,
-            Self::ClaimMerge,
-            Self::UploadMerge,
-            Self::CommitMerge,
-            Self::DeleteGarbage,
-            Self::CommitTruncation,
-            Self::DeleteLogBlock,
-            Self::CreateNameRecord,
-            Self::LinkLocalFile,
-            Self::FetchBlocks,
-        ];
-
-        /// The name used in the variable and in messages.
-        pub fn name(self) -> &'static str {
-            match self {
-                Self::SealSlot => "w1",
-                Self::CreateSlot => "w2",
-                Self::CheckAnchor => "w3",
-                Self::ReopenLog => "w4",
-                Self::ApplyEntry => "w5",
-                Self::CreateManifest => "c1",
-                Self::PutHead => "c2",
-                Self::ClaimFlush => "f1",
-                Self::UploadFlush => "f2",
-                Self::CommitFlush => "f3",
-                Self::ClaimMerge => "k1",
-                Self::UploadMerge => "k2",
-                Self::CommitMerge => "k3",
-                Self::DeleteGarbage => "g1",
-                Self::CommitTruncation => "t1",
-                Self::DeleteLogBlock => "t2",
-                Self::CreateNameRecord => "n1",
-                Self::LinkLocalFile => "l1",
-                Self::FetchBlocks => "m1",
-            }
-        }
-    }
-
-    /// The effect of a failpoint when it fires.
-    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-    pub enum Action {
-        /// Aborts the process before the operation: no unwinding, no destructors.
-        DieBefore,
-        /// Aborts the process after the operation.
-        DieAfter,
-        /// Fails without running the operation.
-        ErrorBefore,
-        /// Runs the operation but loses its response.
-        ErrorAfter,
-        /// Hangs before the operation.
-        HangBefore,
-        /// Hangs after the operation.
-        HangAfter,
-    }
-
-    impl Action {
-        /// All actions.
-        pub const ALL: [Self; 6] = [
-            Self::DieBefore,
-            Self::DieAfter,
-            Self::ErrorBefore,
-            Self::ErrorAfter,
-            Self::HangBefore,
-            Self::HangAfter,
-        ];
-
-        /// The name used in the variable and in messages.
-        pub fn name(self) -> &'static str {
-            match self {
-                Self::DieBefore => "die-before",
-                Self::DieAfter => "die-after",
-                Self::ErrorBefore => "error-before",
-                Self::ErrorAfter => "error-after",
-                Self::HangBefore => "hang-before",
-                Self::HangAfter => "hang-after",
-            }
-        }
-    }
 
     /// An injected failure, which the caller turns into the operation's usual error.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]

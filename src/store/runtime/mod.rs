@@ -40,3 +40,6 @@ pub use request_times::{RequestTimes, Wait};
 pub use semaphore::{FairPermit, FairSemaphore, Rejection, SemaphoreLimits};
 pub use shutdown::Shutdown;
 pub use work_class::WorkClass;
+
+/// Whether this is not a release build. In Cargo's profile `dev`, only this crate has debug assertions to tell by.
+pub const IS_QUICK_BUILD: bool = cfg!(debug_assertions);

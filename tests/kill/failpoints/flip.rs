@@ -25,6 +25,10 @@ fn metric(server: &Server, name: &str) -> u64 {
 
 #[test]
 fn failpoint_flipped_block_is_refetched_and_reported_if_still_corrupt() {
+    if super::lacks_failpoints("failpoint_flipped_block_is_refetched_and_reported_if_still_corrupt")
+    {
+        return;
+    }
     let stages = Stages::set_bare();
     let stage = stages.copy(InitialState::Small);
     let ids: Vec<u64> = stage.journals.iter().flat_map(Journal::ids).collect();

@@ -94,6 +94,10 @@ pub(super) fn flush_on(client: &Client, data: &Path, before: InitialState) {
 /// Uses the default settings.
 #[test]
 fn failpoint_claim_of_a_dead_server_delays_a_flush_by_seconds_at_most() {
+    if super::lacks_failpoints("failpoint_claim_of_a_dead_server_delays_a_flush_by_seconds_at_most")
+    {
+        return;
+    }
     let stages = Stages::set_bare();
     let mut stage = stages.copy(InitialState::Small);
     let order = (VARIABLE, "f2=die-before@1");

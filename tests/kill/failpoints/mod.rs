@@ -15,12 +15,14 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use elacsym::runtime::IS_QUICK_BUILD;
 use elacsym::runtime::failpoint::VARIABLE;
 
 use crate::client::{Client, Values};
 use crate::journal::{Journal, SeriesOutcome};
 use crate::kills::audit;
 use crate::server::{Process, Server};
+use crate::skip::skip;
 use flush::{FLUSHING, Flusher};
 use stage::{InitialState, NAMESPACE, Stage, Stages};
 use table::{CASES, Case, UnansweredWrites, WriterOutcome};
@@ -34,8 +36,19 @@ const DEADLINE: &str = "server.request_timeout_ms=10000";
 /// Shutdown grace period for a process with a hung task.
 const GRACE: &str = "server.shutdown_grace_ms=500";
 
+/// Whether the server is a release build, for which the test is skipped.
+fn lacks_failpoints(test: &str) -> bool {
+    if !IS_QUICK_BUILD {
+        skip(test, "a release build has no failpoints");
+    }
+    !IS_QUICK_BUILD
+}
+
 #[test]
 fn every_failpoint_and_action_has_its_guaranteed_outcome() {
+    if lacks_failpoints("every_failpoint_and_action_has_its_guaranteed_outcome") {
+        return;
+    }
     let stages = Stages::set();
     let next = AtomicUsize::new(0);
     let failed = Mutex::new(Vec::new());
@@ -233,6 +246,9 @@ impl UnansweredWrites {
 /// A drop takes effect once it is in the log, regardless of the name record.
 #[test]
 fn failpoint_at_the_name_record_of_a_drop_leaves_the_namespace_dropped() {
+    if lacks_failpoints("failpoint_at_the_name_record_of_a_drop_leaves_the_namespace_dropped") {
+        return;
+    }
     let stages = Stages::set();
     for (order, answer) in [
         ("n1=die-before@1", None),
@@ -269,6 +285,9 @@ fn failpoint_at_the_name_record_of_a_drop_leaves_the_namespace_dropped() {
 
 #[test]
 fn malformed_failpoint_setting_is_refused_at_startup() {
+    if lacks_failpoints("malformed_failpoint_setting_is_refused_at_startup") {
+        return;
+    }
     let stages = Stages::set_bare();
     let stage = stages.copy(InitialState::Nothing);
     let order = (VARIABLE, "w3=explode@1");

@@ -33,6 +33,11 @@ const TICK: Duration = Duration::from_millis(50);
 
 #[test]
 fn failpoint_at_each_step_of_a_vector_index_build_loses_no_row_and_leaves_no_garbage() {
+    if super::lacks_failpoints(
+        "failpoint_at_each_step_of_a_vector_index_build_loses_no_row_and_leaves_no_garbage",
+    ) {
+        return;
+    }
     thread::scope(|scope| {
         for (point, hit) in STEPS {
             scope.spawn(move || {
