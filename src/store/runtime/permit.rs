@@ -23,7 +23,7 @@ const SPARE_DIVISOR: usize = 16;
 const CROWDED_DIVISOR: usize = 4;
 /// The turns that run at once may need the budget divided by this number.
 const TURNS_DIVISOR: u32 = 2;
-/// The longest wait for a turn, milliseconds. After it a body goes on without one, since the turns may belong to stalled senders.
+/// The longest wait for a turn, milliseconds. The turns ahead may belong to stalled senders.
 const TURN_WAIT_MS: u64 = 10_000;
 
 /// The time between two attempts of a reservation that lets others pass, milliseconds.
