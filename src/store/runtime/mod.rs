@@ -41,5 +41,5 @@ pub use semaphore::{FairPermit, FairSemaphore, Rejection, SemaphoreLimits};
 pub use shutdown::Shutdown;
 pub use work_class::WorkClass;
 
-/// Whether this is not a release build. In Cargo's profile `dev`, only this crate has debug assertions to tell by.
+/// Whether this is not a release build. Defined here, because Cargo's profile `dev` gives debug assertions to this crate alone.
 pub const IS_QUICK_BUILD: bool = cfg!(debug_assertions);
