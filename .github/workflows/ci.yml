@@ -30,6 +30,10 @@ jobs:
           - { platform: linux-x86_64, runner: ubuntu-24.04 }
           - { platform: macos-arm64, runner: macos-15 }
           - { platform: windows-x86_64, runner: windows-2025 }
+    env:
+      # The quick build leaves both checks out, and only the Linux job gets them from `.ci/compile`.
+      CARGO_PROFILE_DEV_DEBUG_ASSERTIONS: ${{ matrix.platform != 'linux-x86_64' }}
+      CARGO_PROFILE_DEV_OVERFLOW_CHECKS: ${{ matrix.platform != 'linux-x86_64' }}
     steps:
       - name: Keep the line endings of the repository
         run: git config --global core.autocrlf false
