@@ -53,7 +53,7 @@ impl Simulation {
             }
             last_distance = distance;
         }
-        // The plan assumes that all rows match, and an index is probed only for a small share of its rows.
+        // A viewer's plan hides the indexes, and an index is probed only for a small share of its rows.
         if !is_viewer && documents.len() > limit {
             let path = format!("/v2/namespaces/{name}/explain_query");
             let plan = server.expect(Request::new("POST", path, &query)).await?;

@@ -101,13 +101,10 @@ pub(in crate::read) async fn describe(
             format_args!("tail: {tail} rows scanned in memory"),
         );
         let tenant_scan = describe_tenants(&mut text, source, &parts, bound).await;
+        let matches = expected_matches(n_segments, &parts, &counted_shares);
         let vector_plan = approximate_search(bound).map(|nearest| {
             let planner =
                 VectorPlanner::new(&*source.vector_indexes, &tenant_scan.coverage, nearest);
-            let mut matches = vec![SegmentMatches::all_of(0); n_segments];
-            for (part, _) in &parts {
-                matches[part.segment_number].n_rows = part.live_mask.count();
-            }
             (nearest, planner.predict(&matches))
         });
         if let Some((_, plan)) = &vector_plan {
@@ -118,7 +115,10 @@ pub(in crate::read) async fn describe(
             let description = async {
                 let filter_text = describe_filter(part, *verdict, bound, &counted_shares).await?;
                 let search_text = match &vector_plan {
-                    Some((nearest, plan)) => describe_access(part, *nearest, plan).await?,
+                    Some((nearest, plan)) => {
+                        let n_matches = matches[part.segment_number].n_rows;
+                        describe_access(part, n_matches, *nearest, plan).await?
+                    }
                     None => String::new(),
                 };
                 Ok(format!("{filter_text}{search_text}"))
@@ -170,6 +170,30 @@ pub(in crate::read) async fn describe(
         write_line(&mut text, 1, format_args!("ranking stage: {stage}"));
     }
     Ok(text)
+}
+
+/// The matches of each segment, by its position. The counted segments stand for the others that their statistics leave in doubt.
+fn expected_matches(
+    n_segments: usize,
+    parts: &[(Part, Verdict)],
+    counted_shares: &SegmentShares,
+) -> Vec<SegmentMatches> {
+    let mean_share = if counted_shares.is_empty() {
+        1.0
+    } else {
+        counted_shares.values().sum::<f64>() / counted_shares.len() as f64
+    };
+    let mut matches = vec![SegmentMatches::all_of(0); n_segments];
+    for (part, verdict) in parts {
+        let share = match counted_shares.get(&part.segment_number) {
+            Some(share) => *share,
+            None if *verdict == Verdict::Always => 1.0,
+            None => mean_share,
+        };
+        let n_rows = share * part.live_mask.count() as f64;
+        matches[part.segment_number].n_rows = n_rows.round() as usize;
+    }
+    matches
 }
 
 /// Describes a segment's filter plan and its cost inputs.
@@ -240,7 +264,7 @@ async fn describe_probes(text: &mut String, source: &Source, plan: &VectorPlan<'
         let probes = match reader.open().await.map(|index| index.leaves) {
             Ok(None) => "no row has a vector".to_owned(),
             Ok(Some(leaves)) => format!(
-                "about {} of {} leaves are probed if all rows match",
+                "about {} of {} leaves are probed",
                 probe.typical_probes(leaves.directory(), source.context.miss_rate),
                 leaves.directory().leaves()
             ),
@@ -263,14 +287,14 @@ async fn describe_probes(text: &mut String, source: &Source, plan: &VectorPlan<'
 /// Describes the access path of a segment.
 async fn describe_access(
     part: &Part,
+    n_matches: usize,
     nearest: NearestQuery<'_>,
     plan: &VectorPlan<'_>,
 ) -> Result<String> {
     let SegmentAccess { n_indexed, path } = plan.segments[part.segment_number];
     match path {
-        AccessPath::None => {
-            return Ok("; its rows are found in the vector index, unless few match".to_owned());
-        }
+        AccessPath::None if n_matches == 0 => return Ok("; no match is expected".to_owned()),
+        AccessPath::None => return Ok("; its rows are found in the vector index".to_owned()),
         AccessPath::TenantCodes => return Ok("; the codes of its tenants are scanned".to_owned()),
         AccessPath::Clusters => {}
     }
@@ -279,7 +303,7 @@ async fn describe_access(
         .clusters(nearest.attribute, nearest.metric)
         .await;
     let search = SegmentSearch {
-        n_matches: part.live_mask.count() - n_indexed,
+        n_matches: n_matches - n_indexed,
         k: nearest.k,
         place: CodesPlace::of(&part.reader, nearest.attribute),
         is_beside_index: plan.is_beside_index,

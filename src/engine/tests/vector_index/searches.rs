@@ -65,6 +65,30 @@ async fn filtered_search_of_a_vector_index_returns_the_limit_or_all_matches() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn plan_of_a_filtered_search_has_the_access_path_for_its_matches() {
+    let engine = indexed(&memory(), ROWS).await;
+    for (filter, access_path) in [
+        (json!(["year", "Gte", 50]), "found in the vector index"),
+        (json!(["year", "Gte", 97]), "found in the vector index"),
+        (json!(["year", "Eq", 7]), "compared"),
+        (json!(["id", "In", [3, 4, 2_000]]), "compared"),
+    ] {
+        let request = QueryRequest {
+            explain: true,
+            ..QueryRequest::from(nearest(&vector(0, 1), false, &parse_filter(&filter)))
+        };
+        let response = engine.query(&name(), &request).await.expect("a plan");
+        let plan = format!("{:?}", response.found);
+        assert!(plan.contains(access_path), "{filter}: {plan}");
+        assert_eq!(
+            plan.contains("leaves are probed"),
+            access_path != "compared",
+            "{filter}: {plan}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn vector_index_skips_rows_without_a_vector_even_if_none_has_one() {
     let bucket = memory();
     let engine = server(&bucket, 1, manual());
