@@ -151,11 +151,16 @@ async fn tenant_that_is_declared_later_is_found_in_its_own_codes_by_a_filter_or_
         let recall = corpus.recall(0..20, is_match, first_query).await;
         let query = json!({"rank_by": probe["rank_by"], "filters": filter, "limit": 1});
         let estimate = corpus.rig.ok("POST", "query/estimate", query.clone()).await;
-        let [n_codes, selectivity] = ["estimated_nodes_visited", "selectivity"]
-            .map(|name| estimate[name].as_f64().expect("a number"));
+        let n_codes = estimate["estimated_nodes_visited"]
+            .as_f64()
+            .expect("a number");
+        // Other conditions spare none of the codes of a tenant.
+        let is_scanned =
+            |topic: usize| (0..TOPICS).any(|other| other % 15 == topic % 15 && is_match(other));
+        let n_tenant_rows = (0..ROWS).filter(|row| is_scanned(topic(*row))).count();
         assert!(
-            (n_codes - selectivity * ROWS as f64).abs() <= 5.0,
-            "{filter}: expected a code for each match, and no leaf or cluster: {estimate}"
+            (n_codes - n_tenant_rows as f64).abs() <= 5.0,
+            "{filter}: expected {n_tenant_rows} codes, and no leaf or cluster: {estimate}"
         );
         let plan = corpus.rig.ok("POST", EXPLAIN, query).await.to_string();
         let (_, rest) = plan.split_once("tenants: ").expect("a line on tenants");

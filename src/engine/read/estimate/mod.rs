@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use self::model::{PlannedSearch, SegmentModel};
-use self::nearest::predict_coverage;
+use self::nearest::{predict_coverage, tenant_condition};
 use self::trace::{Stage, Trace};
 use self::vector_index::IndexReads;
 use super::bind::{BoundSubquery, PreparedSubquery, bind_off_loop};
@@ -24,6 +24,7 @@ use super::vector::inputs::NearestQuery;
 use super::vector::plan::{SegmentMatches, VectorPlanner};
 use crate::boxed;
 use crate::error::Result;
+use crate::filter::BoundFilter;
 use crate::index::tenants::Tenants;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, Prefetch, Repetition, View, not_found};
@@ -93,31 +94,46 @@ pub(crate) enum Basis {
     Counts,
 }
 
-/// Counts the matches of each subquery's filter. `None` where statistics must do: also after an error, which a query would report.
+/// The counted rows of a subquery. `None` where statistics must do: also after an error, which a query would report.
+#[derive(Debug, Clone, Copy, Default)]
+struct Counts {
+    matches: Option<Matches>,
+    /// The rows of the tenants that the filter of a vector search narrows further.
+    in_tenants: Option<Matches>,
+}
+
 async fn count_all(
     namespace: &Namespace,
     view: &Arc<View>,
     subqueries: &[PreparedSubquery<'_>],
     basis: Basis,
-) -> Vec<Option<Matches>> {
+) -> Vec<Counts> {
     let mut counts = Vec::new();
     for subquery in subqueries {
-        let count = async {
-            // Counting the words of a search box would be most of the search.
-            let filter = subquery
-                .bound
-                .filter()
-                .filter(|_| basis == Basis::Counts && subquery.translation.is_none())?;
-            let visibility = namespace
-                .visibility(view, namespace.cutoffs(view))
-                .await
-                .ok()?;
-            let source = Source::new(view, visibility, &namespace.shared);
-            Some(count_matches(&source, filter).await.ok()?.0)
-        };
-        counts.push(count.await);
+        // Counting the words of a search box would be most of the search.
+        if basis == Basis::Statistics || subquery.translation.is_some() {
+            counts.push(Counts::default());
+            continue;
+        }
+        let tenant_filter = tenant_condition(&subquery.bound, &view.schema);
+        counts.push(Counts {
+            matches: count(namespace, view, subquery.bound.filter()).await,
+            in_tenants: count(namespace, view, tenant_filter).await,
+        });
     }
     counts
+}
+
+async fn count(
+    namespace: &Namespace,
+    view: &Arc<View>,
+    filter: Option<&BoundFilter>,
+) -> Option<Matches> {
+    let filter = filter?;
+    let cutoffs = namespace.cutoffs(view);
+    let visibility = namespace.visibility(view, cutoffs).await.ok()?;
+    let source = Source::new(view, visibility, &namespace.shared);
+    Some(count_matches(&source, filter).await.ok()?.0)
 }
 
 /// Estimates a request on the view that this node last saw, under the schema that it may see. Errors: `InvalidRequest` as for the query; `NotFound`.
@@ -258,7 +274,7 @@ impl Replay {
     fn run<'a>(
         view: &'a View,
         subqueries: &[PreparedSubquery<'_>],
-        counts: &[Option<Matches>],
+        counts: &[Counts],
         index_reads: IndexReads,
         trace: impl Fn(&'a SegmentReader) -> Trace<'a>,
     ) -> Self {
@@ -271,7 +287,7 @@ impl Replay {
             index_reads,
             ..Self::default()
         };
-        for (prepared, count) in subqueries.iter().zip(counts) {
+        for (prepared, counts) in subqueries.iter().zip(counts) {
             if let Some(translation) = &prepared.translation {
                 let n_rows = view.segments.iter().map(|reader| reader.segment().rows);
                 let n_rows = n_rows.sum::<u64>().max(1) as f64;
@@ -286,11 +302,11 @@ impl Replay {
                 .iter()
                 .map(|facet| BoundSubquery::Totals(Arc::clone(facet)))
                 .collect::<Vec<_>>();
-            let n_matches = replay.add(view, &prepared.bound, *count, &mut models, scale);
+            let n_matches = replay.add(view, &prepared.bound, *counts, &mut models, scale);
             replay.work.vectors +=
                 late_interaction::n_distances(view, &view.schema, prepared, n_matches);
             for facet in &facets {
-                replay.add(view, facet, *count, &mut models, scale);
+                replay.add(view, facet, *counts, &mut models, scale);
             }
         }
         let scaled_sum = |count: fn(&Trace<'_>) -> u64| {
@@ -311,12 +327,14 @@ impl Replay {
     }
 
     /// Plans the vector search of a subquery, if it has one. Adds its probes of vector indexes, and tells each model its part.
+    /// A scan of tenants takes all of their codes, which are `codes_per_match` times the matches.
     fn plan_vector_search(
         &mut self,
         view: &View,
         subquery: &BoundSubquery,
         models: &mut [SegmentModel<'_>],
         matching_rows: &[f64],
+        codes_per_match: f64,
     ) {
         let BoundSubquery::Rows(query) = subquery else {
             return;
@@ -333,9 +351,16 @@ impl Replay {
             Some(filter) if !nearest.exact => Tenants::of(filter, &view.schema),
             _ => None,
         };
-        let coverage = tenants
-            .as_ref()
-            .map(|tenants| predict_coverage(tenants, nearest.attribute, models, step, &matches));
+        let coverage = tenants.as_ref().map(|tenants| {
+            predict_coverage(
+                tenants,
+                nearest.attribute,
+                models,
+                step,
+                &matches,
+                codes_per_match,
+            )
+        });
         let coverage = coverage.unwrap_or_default();
         let plan = VectorPlanner::new(&*view.vector_indexes, &coverage, nearest).predict(&matches);
         for probe in &plan.probes {
@@ -346,6 +371,7 @@ impl Replay {
                 access: *access,
                 is_beside_index: plan.is_beside_index,
                 tenants: tenants.clone(),
+                codes_per_match,
             };
         }
     }
@@ -355,7 +381,7 @@ impl Replay {
         &mut self,
         view: &View,
         subquery: &BoundSubquery,
-        count: Option<Matches>,
+        counts: Counts,
         models: &mut [SegmentModel<'_>],
         scale: f64,
     ) -> f64 {
@@ -369,7 +395,7 @@ impl Replay {
             (Some(_), 0) => model::TAIL_SELECTIVITY,
             (Some(_), rows) => (predicted_matches / rows as f64).min(1.0),
         };
-        let matches = count.unwrap_or(Matches {
+        let matches = counts.matches.unwrap_or(Matches {
             in_segments: predicted_matches,
             in_tail: tail_share * view.tail.live_rows as f64,
         });
@@ -389,7 +415,16 @@ impl Replay {
             lower(&mut self.selectivity);
         }
         let total_matching = (segment_matches + tail_matches).max(1.0);
-        self.plan_vector_search(view, subquery, models, &matching_rows);
+        let tenant_rows = match (counts.in_tenants, tenant_condition(subquery, &view.schema)) {
+            (Some(counted), _) => counted.in_segments,
+            (None, Some(condition)) => {
+                let predicted = models.iter().map(|model| model.matching(Some(condition)));
+                scale * predicted.sum::<f64>()
+            }
+            (None, None) => segment_matches,
+        };
+        let codes_per_match = (tenant_rows / segment_matches.max(1.0)).max(1.0);
+        self.plan_vector_search(view, subquery, models, &matching_rows, codes_per_match);
         for (model, matching_rows) in models.iter_mut().zip(matching_rows) {
             self.work
                 .add(model.run(subquery, matching_rows, total_matching));

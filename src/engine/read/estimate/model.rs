@@ -46,6 +46,8 @@ pub(super) struct PlannedSearch {
     pub(super) is_beside_index: bool,
     /// The tenants that the search is confined to.
     pub(super) tenants: Option<Tenants>,
+    /// The rows of these tenants for each row that matches the whole filter.
+    pub(super) codes_per_match: f64,
 }
 
 impl<'a> SegmentModel<'a> {

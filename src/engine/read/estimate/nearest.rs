@@ -2,15 +2,18 @@
 
 use super::model::{DRAWS_MAX, SegmentModel};
 use super::trace::{Stage, Unit};
+use crate::filter::BoundFilter;
 use crate::format::segment::Region;
 use crate::index::tenants::Tenants;
+use crate::read::bind::BoundSubquery;
 use crate::read::scan::filter::is_sparse;
+use crate::read::vector::inputs::NearestQuery;
 use crate::read::vector::plan::{AccessPath, SegmentAccess, SegmentMatches, TenantCoverage};
 use crate::read::vector::strategy::{
     CodesPlace, SCAN_CANDIDATES_PER_RESULT, SearchSizes, SegmentSearch, Strategy,
 };
 use crate::segment::VECTOR_WINDOW_BYTES;
-use crate::types::AttrId;
+use crate::types::{AttrId, NamespaceSchema};
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork, cluster_count};
 
 /// Small clusters are fetched in runs of this size.
@@ -33,6 +36,26 @@ struct PathSearch {
     share: f64,
 }
 
+/// The condition that confines an approximate vector search to tenants, if its filter has other conditions too.
+pub(super) fn tenant_condition<'a>(
+    subquery: &'a BoundSubquery,
+    schema: &NamespaceSchema,
+) -> Option<&'a BoundFilter> {
+    let BoundSubquery::Rows(query) = subquery else {
+        return None;
+    };
+    NearestQuery::from_query(query).filter(|nearest| !nearest.exact)?;
+    let mut filter = subquery.filter()?;
+    let tenants = Tenants::of(filter, schema)?;
+    let mut condition = None;
+    while let BoundFilter::And(conditions) = filter {
+        let mut conditions = conditions.iter();
+        filter = conditions.find(|one| Tenants::of(one, schema).as_ref() == Some(&tenants))?;
+        condition = Some(filter);
+    }
+    condition
+}
+
 /// Predicts the codes of some tenants from the log's state. Each model stands for `step` segments.
 pub(super) fn predict_coverage(
     tenants: &Tenants,
@@ -40,6 +63,7 @@ pub(super) fn predict_coverage(
     models: &[SegmentModel<'_>],
     step: usize,
     matches: &[SegmentMatches],
+    codes_per_match: f64,
 ) -> TenantCoverage {
     let mut coverage = TenantCoverage {
         is_complete: true,
@@ -53,7 +77,8 @@ pub(super) fn predict_coverage(
         }
         if model.trace.reader.segment().tenant == Some(tenants.attr) {
             coverage.segments.push(position);
-            coverage.bytes += (matches.n_rows as f64 * row_bytes) as u64;
+            let n_codes = (matches.n_rows as f64 * codes_per_match).min(model.rows);
+            coverage.bytes += (n_codes * row_bytes) as u64;
         } else {
             coverage.is_complete = false;
         }
@@ -112,6 +137,7 @@ impl SegmentModel<'_> {
         // The codes of tenants lie in the same file as the scan codes, which stand in for them until the footer tells their place.
         let region = Region::ScanCodes(search.attr);
         let tenants = self.vector_search.tenants.as_ref();
+        let n_codes = (search.n_matches * self.vector_search.codes_per_match).min(self.rows);
         let cached_segment = self.trace.metadata.as_ref();
         let codes = cached_segment.and_then(|segment| segment.footer().tenant_codes(search.attr));
         let reads = match codes
@@ -124,13 +150,13 @@ impl SegmentModel<'_> {
                 .collect(),
             None => {
                 let n_tenants = tenants.map_or(1, |tenants| tenants.keys.len().max(1)) as f64;
-                let n_bytes = search.n_matches * self.code_bytes_per_row(search.attr) / n_tenants;
+                let n_bytes = n_codes * self.code_bytes_per_row(search.attr) / n_tenants;
                 self.scattered_reads(region, n_tenants, n_bytes.max(CODE_PIECE_BYTES))
             }
         };
         // They are fetched while the filter reads its index.
         self.trace.read(Stage::Directory, Unit::Pieces, reads);
-        work.codes = search.n_matches as u64;
+        work.codes = n_codes as u64;
         self.candidates_by_scan_codes(search)
     }
 
