@@ -69,11 +69,20 @@ async fn call_is_repeated_under_a_rate_limit_and_on_request_while_the_server_is_
     }
 }
 
-#[test]
-fn backoff_doubles_to_four_seconds_then_gives_up() {
-    let waits = backon::BackoffBuilder::build(retry::BACKOFF);
-    let waits_ms: Vec<u128> = waits.map(|wait| wait.as_millis()).collect();
-    assert_eq!(waits_ms, [500, 1_000, 2_000, 4_000]);
+#[tokio::test(start_paused = true)]
+#[allow(clippy::disallowed_methods, reason = "tokio's clock is paused")]
+async fn retries_wait_twice_as_long_each_time_and_are_shared_among_calls() {
+    let start = tokio::time::Instant::now();
+    let times_ms = Mutex::new(Vec::new());
+    let fail = || async {
+        times_ms.lock().push(start.elapsed().as_millis());
+        Err::<(), ()>(())
+    };
+    let mut retries = retry::Retries::for_outage();
+    for _ in 0..2 {
+        assert!(retries.run(fail, |()| true).await.is_err());
+    }
+    assert_eq!(*times_ms.lock(), [0, 500, 1_500, 3_500, 7_500, 7_500]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,11 +2,10 @@
 
 use std::cell::Cell;
 
-use backon::BackoffBuilder;
 use elacsym_api::import::{Findings, ImportOptions, Survey};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_client::Namespace;
-use elacsym_client::retry::BACKOFF;
+use elacsym_client::retry::Retries;
 use serde_json::Value;
 
 use super::attempt::Attempt;
@@ -191,8 +190,8 @@ async fn import_file(
         is_repeatable: content.version.is_some(),
         content: Mutex::new(Some(content)),
     };
-    let mut backoff = BACKOFF.build();
-    let mut outcome = transfer.send(attempt.as_ref(), &mut backoff).await;
+    let mut retries = Retries::for_outage();
+    let mut outcome = transfer.send(attempt.as_ref(), &mut retries).await;
     if matches!(&outcome, Err(Failure::Request(error)) if error.code() == Code::IdempotencyKeyReused)
         && let Some(interrupted_attempt) = attempt.take_if(|attempt| attempt.is_resumed)
     {
@@ -200,7 +199,7 @@ async fn import_file(
             "the interrupted import of {label} may have been taken back; loading all rows"
         ));
         attempt = Some(interrupted_attempt.restart());
-        outcome = transfer.send(attempt.as_ref(), &mut backoff).await;
+        outcome = transfer.send(attempt.as_ref(), &mut retries).await;
     }
     let response = outcome.map_err(|failure| match failure {
         Failure::Reopen(error) => error,

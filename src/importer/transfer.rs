@@ -1,13 +1,11 @@
 //! Sends one file, and again after a transient failure.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use backon::{Backoff, Retryable};
 use bytes::Bytes;
 use elacsym_api::wire::byte_stream::ByteStream;
 use elacsym_api::wire::parameters::Parameters;
-use elacsym_client::retry::sleep;
+use elacsym_client::retry::Retries;
 use elacsym_client::{Load, Namespace};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;
@@ -43,21 +41,21 @@ impl Transfer<'_> {
     pub(super) async fn send(
         &self,
         attempt: Option<&Attempt>,
-        backoff: impl Backoff,
+        retries: &mut Retries,
     ) -> Result<Value, Failure> {
         let idempotency_key = attempt.map(|attempt| attempt.key.as_str());
         let send = || self.send_once(idempotency_key);
-        send.retry(backoff)
-            .sleep(sleep)
-            .when(|failure: &Failure| {
-                self.is_repeatable
-                    && matches!(failure, Failure::Request(error) if error.kind() == ErrorKind::Unavailable)
-            })
-            .notify(|failure: &Failure, _: Duration| {
-                let (Failure::Reopen(error) | Failure::Request(error)) = failure;
-                self.context.note(&format!("{}; trying again", error.message()));
-            })
-            .await
+        let announce_retry = |failure: &Failure| match failure {
+            Failure::Request(error)
+                if self.is_repeatable && error.kind() == ErrorKind::Unavailable =>
+            {
+                self.context
+                    .note(&format!("{}; trying again", error.message()));
+                true
+            }
+            _ => false,
+        };
+        retries.run(send, announce_retry).await
     }
 
     async fn send_once(&self, idempotency_key: Option<&str>) -> Result<Value, Failure> {

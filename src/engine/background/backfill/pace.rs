@@ -1,6 +1,7 @@
 //! The size of a backfill's batches, and its answer to a failure. Pure.
 
 use crate::error::{Code, Error, ErrorKind};
+use crate::runtime::Backoff;
 
 /// Limits of a batch, in documents. A kill wastes at most one batch.
 pub(super) const BATCH_MIN: usize = 16;
@@ -10,6 +11,10 @@ const BATCH_MS: u64 = 2_000;
 /// Limits of the wait after a failure that may pass, milliseconds. The upper one also holds if a provider asks for more.
 pub(super) const RETRY_MS: u64 = 5_000;
 const RETRY_MS_MAX: u64 = 300_000;
+const BACKOFF: Backoff = Backoff {
+    first_ms: RETRY_MS,
+    max_ms: RETRY_MS_MAX,
+};
 
 /// The number of documents in the next batch.
 #[derive(Debug, Clone, Copy)]
@@ -85,7 +90,7 @@ pub(super) fn may_be_of_one_text(error: &Error) -> bool {
 
 /// The wait after the last of `n_failures` consecutive failures, milliseconds.
 pub(super) fn wait_ms(n_failures: u32, error: &Error) -> u64 {
-    let backoff_ms = RETRY_MS.saturating_mul(2_u64.saturating_pow(n_failures.saturating_sub(1)));
+    let backoff_ms = BACKOFF.pause_ms(n_failures);
     let asked_ms = error.retry_after_ms().unwrap_or(0);
     backoff_ms.max(asked_ms).min(RETRY_MS_MAX)
 }
