@@ -17,9 +17,9 @@ use crate::types::embedding::Backfill;
 pub(crate) const FAILED_TEXTS: &str = "the model has failed on";
 /// The start of an error of a call whose text was Elacsym's own, which the provider may safely quote.
 pub(crate) const FAILED_PROBE: &str = "even a test call has failed";
-/// The words that precede an id in any error.
+/// The words that precede an id in the messages that earlier releases have stored.
 const ID_MARKER: &str = "document `";
-/// The words after which an error of a model quotes its provider.
+/// The words after which such a message quotes a model's provider.
 const QUOTE_MARKERS: [&str; 3] = [
     "refused the call: status 400: ",
     "refused the call: status 413: ",
@@ -36,15 +36,15 @@ pub(crate) fn storable_message(error: &Error) -> String {
         error.kind(),
         ErrorKind::QuotaExceeded | ErrorKind::Unavailable | ErrorKind::OutcomeUnknown
     );
-    let message = without_quote(error.message());
-    if (is_of_model || is_of_resource) && !message.contains(ID_MARKER) {
-        return message.to_owned();
+    // The error of a row names the id of its document.
+    if (is_of_model || is_of_resource) && error.row().is_none() {
+        return error.message_without_quote().to_owned();
     }
     let code = error.code().name();
     format!("a batch of documents has failed with `{code}`: the server's log has the cause")
 }
 
-/// Cuts a message before the provider's own words, which may repeat a text.
+/// Cuts a stored message before the provider's own words, which may repeat a text.
 fn without_quote(message: &str) -> &str {
     if message.starts_with(FAILED_PROBE) {
         return message;

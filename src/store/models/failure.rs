@@ -29,8 +29,8 @@ pub(super) enum Failure {
     Outage(String, Option<u64>),
     /// The response is not what the API describes. Paying for another is left to the client.
     InvalidResponse(String),
-    /// The same texts would fail again.
-    BadInput(String),
+    /// The same texts would fail again. The provider's own message follows the problem, if there is one.
+    BadInput(String, Option<String>),
     /// Any call would fail again.
     Refusal(String),
     /// The files or the settings of a local model do not make one.
@@ -53,7 +53,7 @@ impl Failure {
             429 => Self::RateLimit(retry_after_ms),
             408 | 409 | 500.. => Self::Outage(format!("status {status}"), retry_after_ms),
             // Only these concern the input. The messages of the others describe the operator's account.
-            400 | 413 | 422 => Self::BadInput(format!("status {status}{}", quote(&json, key))),
+            400 | 413 | 422 => Self::BadInput(format!("status {status}"), quote(&json, key)),
             _ => Self::Refusal(format!(
                 "status {status}: check its `url`, `model` and key in the server's settings"
             )),
@@ -64,9 +64,10 @@ impl Failure {
     pub(super) fn retry_after_ms(&self) -> Option<u64> {
         match self {
             Self::RateLimit(delay_ms) | Self::Outage(_, delay_ms) => Some(delay_ms.unwrap_or(0)),
-            Self::InvalidResponse(_) | Self::BadInput(_) | Self::Refusal(_) | Self::Unusable(_) => {
-                None
-            }
+            Self::InvalidResponse(_)
+            | Self::BadInput(..)
+            | Self::Refusal(_)
+            | Self::Unusable(_) => None,
         }
     }
 
@@ -76,7 +77,7 @@ impl Failure {
             Self::RateLimit(_) => "rate_limited",
             Self::Outage(..) => "unavailable",
             Self::InvalidResponse(_) => "invalid",
-            Self::BadInput(_) | Self::Refusal(_) | Self::Unusable(_) => "refused",
+            Self::BadInput(..) | Self::Refusal(_) | Self::Unusable(_) => "refused",
         }
     }
 
@@ -103,9 +104,14 @@ impl Failure {
             Self::InvalidResponse(problem) => {
                 unavailable(&format!("gave an invalid response: {problem}"))
             }
-            Self::BadInput(problem) => Self::Refusal(problem)
-                .into_error(model)
-                .with_fact(REFUSED_INPUT),
+            Self::BadInput(problem, quote) => {
+                let refusal = Self::Refusal(problem).into_error(model);
+                let refusal = refusal.with_fact(REFUSED_INPUT);
+                match quote {
+                    Some(quote) => refusal.with_quote(&quote),
+                    None => refusal,
+                }
+            }
             Self::Refusal(problem) => error(
                 ErrorKind::InvalidRequest,
                 Code::ModelRefused,
@@ -121,21 +127,16 @@ impl Failure {
 }
 
 /// The provider's message, in any of the places where the APIs put it, without the key.
-fn quote(json: &Value, key: Option<&Secret>) -> String {
+fn quote(json: &Value, key: Option<&Secret>) -> Option<String> {
     let places = [
         &json["error"]["message"],
         &json["error"],
         &json["message"],
         &json["detail"],
     ];
-    let Some(message) = places.into_iter().find_map(Value::as_str) else {
-        return String::new();
-    };
+    let message = places.into_iter().find_map(Value::as_str)?;
     let message = key.map_or(message.to_owned(), |key| {
         message.replace(key.expose(), "<redacted>")
     });
-    format!(
-        ": {}",
-        message.chars().take(QUOTED_CHARS_MAX).collect::<String>()
-    )
+    Some(message.chars().take(QUOTED_CHARS_MAX).collect())
 }

@@ -56,6 +56,8 @@ pub struct Error {
     kind: ErrorKind,
     code: Code,
     message: String,
+    /// The length of the quotation that ends the message.
+    quote_bytes: usize,
     facts: Vec<Fact>,
     retry_after_ms: Option<u64>,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
@@ -71,6 +73,7 @@ impl Error {
             kind,
             code,
             message: message.into(),
+            quote_bytes: 0,
             facts: Vec::new(),
             retry_after_ms: None,
             source: None,
@@ -131,6 +134,22 @@ impl Error {
         self
     }
 
+    /// Ends the message with the words of another service, which may repeat a user's text.
+    #[must_use]
+    pub fn with_quote(mut self, quote: &str) -> Self {
+        let own_bytes = self.message_without_quote().len();
+        self.message = format!("{}: {quote}", self.message);
+        self.quote_bytes = self.message.len() - own_bytes;
+        self
+    }
+
+    /// Treats the quotation as a part of the message, since it cannot repeat a user's text.
+    #[must_use]
+    pub fn trusting_quote(mut self) -> Self {
+        self.quote_bytes = 0;
+        self
+    }
+
     /// Sets the suggested retry delay.
     #[must_use]
     pub fn with_retry_after_ms(mut self, ms: u64) -> Self {
@@ -152,6 +171,7 @@ impl Error {
             kind: self.kind,
             code: self.code,
             message: self.message.clone(),
+            quote_bytes: self.quote_bytes,
             facts: self.facts.clone(),
             retry_after_ms: self.retry_after_ms,
             source: self.source.as_ref().map(|source| source.to_string().into()),
@@ -171,6 +191,11 @@ impl Error {
     /// The human-readable message, without the cause.
     pub fn message(&self) -> &str {
         &self.message
+    }
+
+    /// The message before the words that [`Self::with_quote`] has added.
+    pub fn message_without_quote(&self) -> &str {
+        &self.message[..self.message.len() - self.quote_bytes]
     }
 
     /// The facts, in the order they were added.

@@ -93,6 +93,9 @@ async fn error_of_a_backfill_names_a_document_only_until_it_is_erased() {
         let error = listed_error(&rig).await;
         assert!(error.contains(ID) && !error.contains(TEXT), "{error}");
         assert!(error.contains(&format!("status {status}")), "{error}");
+        rig.post("flush").await;
+        assert!(!holders(&rig, &format!("status {status}")).await.is_empty());
+        assert_eq!(holders(&rig, "cannot embed").await, [""; 0]);
         erase_and_check(&rig).await;
     }
 }

@@ -313,7 +313,7 @@ impl<'a> BackfillJob<'a> {
         }
         if texts.len() == 1 || !self.batch_size.has_suspects() {
             let probe = self.embed(view, &[PROBE_TEXT.into()]).await;
-            probe.map_err(|error| error.within(FAILED_PROBE))?;
+            probe.map_err(|error| error.trusting_quote().within(FAILED_PROBE))?;
         }
         let [StoredText { id, .. }] = texts else {
             self.batch_size.record_failure(n_ids);

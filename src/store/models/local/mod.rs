@@ -122,7 +122,7 @@ impl LocalModel {
                 };
                 outcome
                     .map_err(internal_failure)?
-                    .map_err(Failure::BadInput)
+                    .map_err(|problem| Failure::BadInput(problem, None))
             }
         };
         let jobs = stream::iter(texts).map(run);
