@@ -11,7 +11,7 @@ pub struct ExportArgs {
     /// Output file; the schema goes to FILE.schema.json, which `import` reads [default: standard output]
     #[arg(long, short, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// ndjson, json, csv, tsv, parquet, or iceberg, which writes only metadata and prints its location [default: from the file extension, otherwise ndjson]
+    /// ndjson, json (an array in a file named .json, otherwise lines), csv, tsv, parquet, or iceberg, which writes only metadata and prints its location [default: from the file extension, otherwise ndjson]
     #[arg(long)]
     pub(crate) format: Option<String>,
     /// Export only documents that match a filter, such as "year >= 1900"

@@ -23,14 +23,14 @@ impl LoadOptions<'_> {
     /// The declarations of `--schema`, or of the schema file beside an input, with that of `--embed`. Errors: as [`Self::parameters`].
     pub(super) fn declarations(&self, input: Option<&Input>) -> Result<Option<Map<String, Value>>> {
         let mut schema = self.schema_file(input)?;
-        if let (None, Some(text), true) = (
-            &schema,
-            &self.args.schema,
-            input.is_none() || self.args.embed.is_some(),
-        ) {
+        if let (None, Some(text)) = (&schema, &self.args.schema) {
             let invalid =
                 |error| Error::invalid("--schema is not JSON of a schema").with_source(error);
-            schema = Some(serde_json::from_str(text).map_err(invalid)?);
+            let declarations = serde_json::from_str(text).map_err(invalid)?;
+            // A file of rows is otherwise sent with the text as it was typed.
+            if input.is_none() || self.args.embed.is_some() {
+                schema = Some(declarations);
+            }
         }
         if let Some(name) = &self.args.embed {
             let defaults = self.embedding(name);

@@ -213,6 +213,14 @@ fn declared_string_takes_values_of_any_kind() {
 }
 
 #[test]
+fn malformed_schema_is_blamed_on_its_flag() {
+    for command in ["a.csv", "a.csv --dry-run"] {
+        let command = format!("{command} --schema {{");
+        expect_refusal(&command, "id,n\n1,2\n", "--schema is not JSON of a schema");
+    }
+}
+
+#[test]
 fn list_of_lists_is_refused_with_the_ways_out() {
     let file = r#"{"id":1,"metadata":{"points":[[1.5,2.5],[3.5,4.5]],"page":1}}"#;
     for command in ["a.json", "a.json --nested", "a.json --dry-run"] {
