@@ -59,6 +59,7 @@ mod nested;
 mod openapi;
 mod places;
 mod positions;
+mod process;
 mod qdrant;
 mod ranking;
 mod recall;

@@ -1,18 +1,18 @@
 //! The import of documents through a server, beside quotas, a restore, a change of model and a key with a filter.
 
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
 use super::files::folder;
 use super::texts::{lines, write};
 use crate::models::mock::{KEY, Provider, vector_of};
+use crate::process::ServerProcess;
 
 struct Server<'a> {
     dir: &'a Path,
-    process: Child,
+    _process: ServerProcess,
     url: String,
 }
 
@@ -38,19 +38,13 @@ fn printed(dir: &Path, words: &str) -> String {
 impl<'a> Server<'a> {
     fn start(dir: &'a Path) -> Self {
         let mut serve = command(dir, "serve --listen 127.0.0.1:0 --storage-url store");
-        let mut process = serve
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("it starts");
-        let line = BufReader::new(process.stdout.take().expect("a pipe"))
-            .lines()
-            .next();
-        let url = line
-            .expect("a line")
-            .expect("text")
-            .replace("listening on ", "");
-        Self { dir, process, url }
+        let mut process = ServerProcess::spawn(serve.stderr(Stdio::null()));
+        let url = process.announced("listening on ");
+        Self {
+            dir,
+            _process: process,
+            url,
+        }
     }
 
     fn run(&self, key: &str, words: &str) -> String {
@@ -58,12 +52,6 @@ impl<'a> Server<'a> {
             self.dir,
             &format!("{words} --url {} --api-key {key}", self.url),
         )
-    }
-}
-
-impl Drop for Server<'_> {
-    fn drop(&mut self) {
-        let _ = (self.process.kill(), self.process.wait());
     }
 }
 

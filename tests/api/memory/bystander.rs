@@ -142,7 +142,7 @@ impl Scene {
 
     /// The server's CPU time so far, which the load of the machine does not stretch.
     fn cpu_ms(&self) -> u64 {
-        let path = format!("/proc/{}/stat", self.server.child.id());
+        let path = format!("/proc/{}/stat", self.server.process.id());
         let stat = std::fs::read_to_string(path).expect("the server runs");
         let user_and_system = stat.split(' ').skip(13).take(2);
         user_and_system
@@ -152,7 +152,7 @@ impl Scene {
 
     /// Whether none of the server's threads runs or waits for a core.
     fn is_idle(&self) -> bool {
-        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.server.child.id()));
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.server.process.id()));
         let mut tasks = tasks.expect("the server runs").flatten();
         !tasks.any(|task| {
             let stat = std::fs::read_to_string(task.path().join("stat"));

@@ -2,13 +2,14 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::files::{all, zstd_run};
+use crate::process::ServerProcess;
 
 /// Time after which a missing answer fails the test instead of blocking it.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -16,17 +17,10 @@ const PATIENCE: Duration = Duration::from_secs(300);
 pub(super) const PEAK_KIB_MAX: u64 = 768 << 10;
 
 pub(crate) struct Server {
-    pub(super) child: Child,
+    pub(super) process: ServerProcess,
     address: String,
     pub(super) grpc_address: String,
     _folder: TempDir,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // It may have aborted.
-        let _ = (self.child.kill(), self.child.wait());
-    }
 }
 
 impl Server {
@@ -41,7 +35,8 @@ impl Server {
 
     pub(crate) fn on_store(url: &str, settings: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let mut child = Command::new("/bin/sh")
+        let mut command = Command::new("/bin/sh");
+        command
             // Unlike `-v`, this leaves out the address space that allocators set aside for each core.
             .args([
                 "-c",
@@ -62,21 +57,12 @@ impl Server {
             .envs(settings.iter().copied())
             .env("TMPDIR", folder.path())
             .current_dir(folder.path())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("it starts");
-        let mut lines = BufReader::new(child.stdout.as_mut().expect("piped")).lines();
-        let mut announced = |prefix: &str| {
-            let mut lines = lines.by_ref().map_while(Result::ok);
-            let address = lines.find_map(|line| line.strip_prefix(prefix).map(str::to_owned));
-            address.expect(prefix)
-        };
-        let (address, grpc_address) = (announced("listening on http://"), announced("gRPC on "));
+            .stderr(Stdio::null());
+        let mut process = ServerProcess::spawn(&mut command);
         let server = Self {
-            child,
-            address,
-            grpc_address,
+            address: process.announced("listening on http://"),
+            grpc_address: process.announced("gRPC on "),
+            process,
             _folder: folder,
         };
         server.ok("/v2/namespaces/other", json!({"upsert_rows": [{"id": 1}]}));
@@ -139,8 +125,8 @@ impl Server {
     }
 
     pub(crate) fn peak_kib(&self) -> u64 {
-        let status =
-            std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("a status");
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))
+            .expect("a status");
         let line = status
             .lines()
             .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));

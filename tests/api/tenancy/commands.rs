@@ -1,22 +1,13 @@
 //! `elacsym admin` against a server process with mutual TLS, and that server's log at its most verbose.
 
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use serde_json::{Value, json};
 
 use super::connections::{Authority, install};
+use crate::process::ServerProcess;
 use crate::rig::assert_includes;
-
-/// A process that is killed with its test.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = (self.0.kill(), self.0.wait());
-    }
-}
 
 fn command(dir: &Path, words: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
@@ -64,19 +55,9 @@ fn admin_cli_sets_up_a_tenant_without_logging_secrets_or_documents() {
         dir,
         &format!("serve --listen 127.0.0.1:0 --storage-url store {settings}"),
     );
-    let mut server = Process(
-        serve
-            .stdout(Stdio::piped())
-            .stderr(std::fs::File::create(dir.join("log")).expect("a file"))
-            .spawn()
-            .expect("it starts"),
-    );
-    let line = BufReader::new(server.0.stdout.take().expect("a pipe"))
-        .lines()
-        .next()
-        .expect("a line")
-        .expect("text");
-    let address = line.strip_prefix("listening on https://").expect(&line);
+    let log = std::fs::File::create(dir.join("log")).expect("a file");
+    let mut server = ServerProcess::spawn(serve.stderr(log));
+    let address = server.announced("listening on https://");
     let call = |key: &str, words: &str| {
         run(
             dir,
