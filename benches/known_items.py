@@ -2,10 +2,14 @@
 
 FOLDER has the records of the Tate collection, `docs.ndjson.gz`. Both engines get the file with their default settings.
 A query counts if the record, or one with the same words in the fields that the query came from, is in the first ten.
+
+A second table has searches for a surname and a word of a title, with stray words. They count if the first row has both.
+A CSV file in place of FOLDER gets only those. It has the column `title`, and the column that `--names` gives.
 """
 
 import argparse
 import contextlib
+import csv
 import gzip
 import http.client
 import json
@@ -31,6 +35,17 @@ Record = Mapping[str, Any]
 LIMIT = 10
 FIRST_WORDS = 5
 TYPO_LETTERS_MIN = 5
+PAIRS = 300
+PAIR_LETTERS_MIN = 4
+# Nobody would describe a work by one of these.
+FUNCTION_WORDS = "about above after against before below between from here into over that their this through under with"
+STRAY_FORMS = [
+    "{word} {name}",
+    "{word} by {name}",
+    "{name} {word} xqzwvk",
+    "{name} {word} picture",
+    "find the {word} that {name} made",
+]
 
 
 @dataclass(frozen=True)
@@ -98,6 +113,21 @@ def make_queries(records: Sequence[Record], count: int, seed: int) -> dict[str, 
     }
 
 
+def make_pairs(records: Sequence[Record], names: str, seed: int) -> list[tuple[str, str]]:
+    """Draws pairs of a word of a title and the surname beside that title."""
+    draw, pairs = random.Random(seed), list[tuple[str, str]]()
+
+    def is_long(word: str) -> bool:
+        return len(word) >= PAIR_LETTERS_MIN and word.isalpha() and word not in FUNCTION_WORDS.split()
+
+    for record in draw.sample(records, len(records)):
+        surname = "".join(words((record[names] or "").split(",")[0])[-1:])
+        title_words = [word for word in words(record["title"] or "") if is_long(word) and word != surname]
+        if is_long(surname) and title_words and len(pairs) < PAIRS:
+            pairs.append((draw.choice(title_words), surname))
+    return pairs
+
+
 @contextlib.contextmanager
 def elacsym(binary: str, path: Path) -> Iterator[Engine]:
     with tempfile.TemporaryDirectory() as store, Server(binary, store) as server:
@@ -149,19 +179,28 @@ def measure(engine: Engine, queries: Sequence[Query], by_id: Mapping[str, Record
     return [f"{100 * found / len(queries):.1f}", f"{milliseconds:.1f}"]
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("server", metavar="SERVER", help="the release binary")
-    parser.add_argument("folder", metavar="FOLDER", type=Path)
-    parser.add_argument("--records", type=int, default=1000, help="the records to look for (%(default)s)")
-    parser.add_argument("--seed", type=int, default=1)
-    given = parser.parse_args()
-    path = given.folder / "docs.ndjson.gz"
-    records = [json.loads(line) for line in gzip.decompress(path.read_bytes()).splitlines()]
+def measure_form(engine: Engine, form: str, pairs: Sequence[tuple[str, str]], by_id: Mapping[str, Record]) -> list[str]:
+    def has_both(word: str, name: str) -> bool:
+        hits = engine.search(Query(form.format(word=word, name=name), {}))
+        return bool(hits) and {word, name} <= set(words(" ".join(map(str, by_id[hits[0]].values()))))
+
+    before = cpu_seconds(engine.process)
+    found = sum(has_both(*pair) for pair in pairs)
+    milliseconds = 1e3 * (cpu_seconds(engine.process) - before) / len(pairs)
+    return [f"{100 * found / len(pairs):.1f}", f"{milliseconds:.1f}"]
+
+
+def compare(
+    binary: str,
+    path: Path,
+    records: Sequence[Record],
+    kinds: Mapping[str, Sequence[Query]],
+    pairs: Sequence[tuple[str, str]],
+) -> None:
     by_id = {record["id"]: record for record in records}
-    kinds = make_queries(records, given.records, given.seed)
     head, lines = ["query", "count"], [[kind, f"{len(queries):,}"] for kind, queries in kinds.items()]
-    starts = [elacsym(given.server, path)]
+    form_lines = [[form.format(word="WORD", name="NAME"), f"{len(pairs):,}"] for form in STRAY_FORMS]
+    starts = [elacsym(binary, path)]
     if shutil.which("meilisearch"):
         starts.append(meilisearch(records))
     else:
@@ -171,7 +210,31 @@ def main() -> None:
             head += [f"{engine.name}, % found", "CPU ms"]
             for line, queries in zip(lines, kinds.values(), strict=True):
                 line += measure(engine, queries, by_id)
-    print(table(head, lines, 1))
+            for line, form in zip(form_lines, STRAY_FORMS, strict=True):
+                line += measure_form(engine, form, pairs, by_id)
+    print("\n\n".join(table(head, rows, 1) for rows in (lines, form_lines) if rows))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("server", metavar="SERVER", help="the release binary")
+    parser.add_argument("source", metavar="FOLDER", type=Path, help="or a CSV file")
+    parser.add_argument("--records", type=int, default=1000, help="the records to look for (%(default)s)")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--names", default="artist", help="the column of names (%(default)s)")
+    given = parser.parse_args()
+    with tempfile.TemporaryDirectory() as scratch:
+        if given.source.is_file():
+            with given.source.open(encoding="utf-8-sig", newline="") as file:
+                records = [row | {"id": f"r{number}"} for number, row in enumerate(csv.DictReader(file))]
+            path = Path(scratch, "catalogue.ndjson")
+            path.write_text("".join(json.dumps(record) + "\n" for record in records))
+            kinds = {}
+        else:
+            path = given.source / "docs.ndjson.gz"
+            records = [json.loads(line) for line in gzip.decompress(path.read_bytes()).splitlines()]
+            kinds = make_queries(records, given.records, given.seed)
+        compare(given.server, path, records, kinds, make_pairs(records, given.names, given.seed))
 
 
 if __name__ == "__main__":

@@ -53,9 +53,9 @@ pub use sparse::{SparseCounts, SparseDraft, SparseIndex, SparseTop, build_sparse
 pub use term::value_of_number;
 pub use term_top::{TermOrder, TermTop};
 pub use text::{
-    Addend, Corpus, LocatedTerms, Occurrences, Postings, Scorer, Term, TermInfos, TextDetail,
-    TextDraft, TextInMemory, TextIndex, TextSection, build_text, near_best, verify_positions,
-    verify_text,
+    Addend, Corpus, FieldTerms, LocatedTerms, Occurrences, Postings, Scorer, Term, TermInfos,
+    TextDetail, TextDraft, TextInMemory, TextIndex, TextSection, build_text, near_best,
+    verify_positions, verify_text,
 };
 pub use top::{ColumnTop, TopKey, TopRow};
 pub use verify::verify;

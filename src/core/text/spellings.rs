@@ -22,8 +22,39 @@ const HEBREW_PROCLITICS: &[&str] = &[
     "", "ה", "ו", "ב", "ל", "מ", "כ", "ש", "וה", "וב", "ול", "ומ", "מה", "שה", "שב", "של", "כש",
 ];
 
-/// The spellings of an analyzed word with its umlauts written out or restored, and with other words attached to it.
+/// The inflectional endings of Hindi, after Ramanathan and Rao (2003), "A Lightweight Stemmer for Hindi".
+const HINDI_ENDINGS: &str = "ो े ू ु ी ि ा कर ाओ िए ाई ाए ने नी ना ते ीं ती ता ां ों ें ाकर ाइए ाईं ाया ेगी ेगा ोगी ोगे ाने ाना ाते ाती ाता \
+    तीं ाओं ाएं ुओं ुएं ुआं ाएगी ाएगा ाओगी ाओगे एंगी ेंगी एंगे ेंगे ूंगी ूंगा ातीं नाओं नाएं ताओं ताएं ियों ियां ाएंगी ाएंगे ाऊंगी ाऊंगा ाइयों ाइयां";
+/// Characters of the shortest Hindi stem. The postpositions share their one letter with many verbs.
+const HINDI_STEM_LETTERS_MIN: usize = 2;
+
+/// Whether a character is of the script of Hindi.
+pub fn is_devanagari(character: char) -> bool {
+    matches!(character, '\u{900}'..='\u{97f}')
+}
+
+/// The other words that have the stem of a Hindi word.
+fn hindi_inflections(word: &str) -> Vec<String> {
+    fn stem(word: &str) -> &str {
+        let stems = HINDI_ENDINGS
+            .split(' ')
+            .filter_map(|ending| word.strip_suffix(ending));
+        let stems = stems.filter(|stem| stem.chars().count() >= HINDI_STEM_LETTERS_MIN);
+        stems.min_by_key(|stem| stem.len()).unwrap_or(word)
+    }
+    let own_stem = stem(word);
+    let endings = HINDI_ENDINGS.split(' ').chain([""]);
+    let words = endings.map(|ending| format!("{own_stem}{ending}"));
+    words
+        .filter(|other| other != word && stem(other) == own_stem)
+        .collect()
+}
+
+/// The spellings of an analyzed word with its umlauts written out or restored, with other words attached to it, or with other endings.
 pub fn other_spellings(word: &str) -> Vec<String> {
+    if word.starts_with(is_devanagari) {
+        return hindi_inflections(word);
+    }
     let proclitics = match word.chars().next() {
         Some('\u{5d0}'..='\u{5ea}') => HEBREW_PROCLITICS,
         Some('\u{621}'..='\u{64a}') => ARABIC_PROCLITICS,

@@ -182,17 +182,23 @@ async fn run_search<'a>(
         if ranked.has_full_match() {
             return Ok((ranked.fetch().await?, None));
         }
-        // Beside the fetch of the rows, since a correction seldom changes them.
-        let correction =
-            search_box::bind_with_rare_word_corrected(source, subquery, &prepared, lookups);
-        future::try_join(ranked.fetch(), correction).await
+        // Beside the fetch of the rows, which saves round trips whenever they stay.
+        let retry = search_box::bind_again(source, subquery, &prepared, lookups);
+        future::try_join(ranked.fetch(), retry).await
     };
-    let ((mut output, corrected), mut counts) =
+    let ((mut output, retry), mut counts) =
         future::try_join(as_typed, count_facets(source, facets, &prepared)).await?;
-    if let Some(corrected) = corrected {
-        prepared = corrected;
+    if let Some(retry) = retry {
+        prepared = retry.prepared;
         let rows = run_subquery(namespace, source, at, &prepared);
-        (output, counts) = future::try_join(rows, count_facets(source, facets, &prepared)).await?;
+        if retry.has_strays {
+            // Only the order of the matches changes.
+            output = rows.await?;
+            output.stats.n_full_matches = 0;
+        } else {
+            (output, counts) =
+                future::try_join(rows, count_facets(source, facets, &prepared)).await?;
+        }
     }
     output.stats.ideal_score = ideal_score;
     if let (Some(translation), SubqueryResult::Rows(rows)) = (&prepared.translation, &output.result)

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, cut};
 use crate::query::reply::Dist;
-use crate::query::tiers::descending_scores;
+use crate::query::tiers::{descending_scores, is_full_match};
 use crate::types::{AttrId, DocId};
 
 /// The rows that may be among the best of a query. Most rows of segments have no id yet, which would decide their ties.
@@ -69,7 +69,7 @@ impl Contenders {
         let tiers = with_ids.iter().map(|row| order.tier_of(&row.key));
         tiers
             .chain(without_ids.iter().map(|row| row.rank.0))
-            .filter(|tier| *tier > 0.0)
+            .filter(|tier| is_full_match(*tier))
             .count()
     }
 

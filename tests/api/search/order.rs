@@ -1,6 +1,7 @@
 //! The order of a search box against a plain model, at any depth and wherever the rows lie.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use elacsym::runtime::SeededEntropy;
 use elacsym::types::Entropy;
@@ -31,7 +32,7 @@ impl Shelf {
 
     fn search(&self) -> Text {
         let mut words = Vec::from_iter(WORDS);
-        let n_words = 1 + self.below(4);
+        let n_words = 1 + self.below(WORDS.len());
         (0..n_words)
             .map(|_| words.swap_remove(self.below(words.len())))
             .collect()
@@ -61,26 +62,54 @@ impl Shelf {
             .await;
     }
 
-    /// The rows by their tiers, and then as BM25 has them.
-    async fn expected(&self, rig: &Rig, words: &Text) -> Vec<u64> {
+    /// The rows by their tiers, then by the number of their words, and then as BM25 has them. There is an order for each of the largest
+    /// sets of words that a row has.
+    async fn possible_orders(&self, rig: &Rig, words: &Text) -> Vec<Vec<u64>> {
         let clauses = ["author", "title"].map(|field| json!([field, "BM25", words.join(" ")]));
-        let mut ids = rig
+        let by_score = rig
             .ids(json!({"rank_by": ["Sum", clauses], "limit": 10_000}))
             .await;
-        ids.sort_by_key(|id| Reverse(tier(&self.books[*id as usize], words)));
-        ids
+        let words_of = |book: &[Text; 2]| -> Text {
+            let stored = book.concat();
+            let is_stored = |word: &&str| {
+                stored
+                    .iter()
+                    .any(|other| other.trim_end_matches('+') == word.trim_end_matches('+'))
+            };
+            words.iter().copied().filter(is_stored).collect()
+        };
+        let mut sets = BTreeSet::from_iter(self.books.iter().map(words_of));
+        let n_words_max = sets.iter().map(Vec::len).max().expect("a book");
+        sets.retain(|set| set.len() == n_words_max);
+        if n_words_max == 1 && sets.len() > 1 {
+            sets = [words.clone()].into();
+        }
+        let order = |required: &Text| {
+            let mut ids = by_score.clone();
+            ids.sort_by_key(|id| {
+                let book = &self.books[*id as usize];
+                let tier = tier(book, required);
+                Reverse((tier, tier.is_none().then(|| words_of(book).len())))
+            });
+            ids
+        };
+        sets.iter().map(order).collect()
     }
 
     async fn check(&self, rig: &Rig) {
         for _ in 0..25 {
             let words = self.search();
-            let expected = self.expected(rig, &words).await;
             let ask = async |mut query: Value| {
                 query["search"] = json!({"query": words.join(" "), "typos": false});
                 rig.query(query).await
             };
             let all = ask(json!({"limit": 10_000})).await;
-            assert_eq!(ids(&all), expected, "{words:?}");
+            let expected = ids(&all);
+            let orders = self.possible_orders(rig, &words).await;
+            assert!(
+                orders.contains(&expected),
+                "{words:?}: {expected:?} is none of {orders:?}"
+            );
             let rows = all["rows"].as_array().expect("rows");
             assert!(
                 rows.is_sorted_by(|a, b| a["$dist"].as_f64() >= b["$dist"].as_f64()),
@@ -238,6 +267,62 @@ async fn stop_words_conditions_and_split_words_count_towards_the_order() {
                 "{search}"
             );
         }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn stray_word_is_forgiven_wherever_it_stands() {
+    let mut rig = Rig::new();
+    let mut records = vec![
+        ["Ophelia", "John Everett Millais", "oil"],
+        ["Ophelia after Millais by the river", "Bryan Organ", "oil"],
+        ["Cloud Study", "John Constable", "oil"],
+        ["Golding Constable", "John Constable", "Constable"],
+        ["Stormy Sea", "William Turner", "oil"],
+        [
+            "List of Subscribers, Inscriptions by Turner",
+            "William Turner",
+            "Turner",
+        ],
+        ["A Picture of a Horse", "George Stubbs", "oil"],
+        ["Calf Study", "George Stubbs", "oil"],
+        ["A Calm Study", "Ann Lee", "picture"],
+    ];
+    records.extend(
+        [
+            ["A Calm Sea", "Ann Lee", "ink"],
+            ["Picture Gallery", "Ann Lee", "ink"],
+        ]
+        .repeat(12),
+    );
+    let row = |([title, artist, note], id): (&[&str; 3], u64)| json!({"id": id, "title": title, "artist": artist, "note": note});
+    let text = json!({"type": "string", "full_text_search": {"stemming": true}});
+    let rows = Vec::from_iter(records.iter().zip(0..).map(row));
+    rig.write(
+        json!({"upsert_rows": rows, "schema": {"title": text, "artist": text, "note": text}}),
+    )
+    .await;
+    rig.in_every_place(async |rig| {
+        for (search, expected) in [
+            ("ophelia by millais", 0),
+            ("stormy sae turner", 4),
+            ("constable clouds picture", 2),
+            ("picture constable clouds", 2),
+            ("constable picture clouds", 2),
+            ("constable clouds xqzwv", 2),
+            ("find the cloud that constable made", 2),
+            // The rare word is no typo of `calm`, since a row has it beside another word.
+            ("calf study picture", 7),
+        ] {
+            let reply = rig.query(json!({"search": search, "limit": 1})).await;
+            assert_eq!(ids(&reply), [expected], "{search}: {reply}");
+        }
+        let corrections = async |search: &str| {
+            rig.query(json!({"search": search, "limit": 1})).await["search"]["corrections"].clone()
+        };
+        assert_eq!(corrections("stormy sae").await, json!({"sae": ["sea"]}));
+        assert_eq!(corrections("horse sae").await, json!({}));
     })
     .await;
 }

@@ -334,3 +334,46 @@ async fn in_a_large_dictionary_only_an_unknown_word_gets_another_first_letter() 
         }
     }
 }
+
+#[tokio::test]
+async fn number_is_found_however_it_is_grouped() {
+    let cases: &[(&str, &[&str])] = &[
+        (
+            "ISBN 978-3-16-148410-0",
+            &["9783161484100", "978-3161484100"],
+        ),
+        ("ISBN 9780306406157", &["978-0-306-40615-7"]),
+        ("Call 030 123 4567", &["0301234567", "030-1234567"]),
+        ("Total 1,250 EUR", &["1250"]),
+        ("Total 3400 EUR", &["3,400"]),
+        ("Release v2.10.3", &["2.10.3"]),
+        ("Release 4.1.7", &["v4.1.7"]),
+        ("CO₂ levels", &["co2"]),
+        ("H2O and 5 m2", &["H₂O", "m²"]),
+        ("Weighs 1.250 kg", &[]),
+    ];
+    let texts: Vec<&str> = cases.iter().map(|(text, _)| *text).collect();
+    let check = async |rig: &Rig| {
+        for ((_, searches), id) in cases.iter().zip(0..) {
+            for text in *searches {
+                let search = json!({"query": text, "operator": "and"});
+                assert_eq!(matches(rig, search).await, [id], "{text}");
+                assert_eq!(ranked(rig, json!(text)).await[0], id, "{text}");
+            }
+        }
+    };
+    rig_of(&texts, json!(true))
+        .await
+        .in_every_place(check)
+        .await;
+}
+
+#[tokio::test]
+async fn hindi_word_is_found_with_other_endings() {
+    let mut rig = rig_of(&["लड़कियों की किताबें", "किताब", "लड़ाई का कारण"], json!(true)).await;
+    rig.in_every_place(async |rig| {
+        assert_eq!(ranked(rig, json!("किताब")).await, [1, 0]);
+        assert_eq!(ranked(rig, json!("लड़की")).await, [0]);
+    })
+    .await;
+}

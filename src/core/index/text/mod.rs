@@ -32,7 +32,7 @@ pub use occurrences::Occurrences;
 pub use postings::{Corpus, Postings};
 pub use score::Scorer;
 pub use search::near_best;
-pub use terms::{LocatedTerms, Term};
+pub use terms::{FieldTerms, LocatedTerms, Term};
 pub use verify::{verify_positions, verify_text};
 
 use self::terms::{OFFSET_BYTES, PositionSections};

@@ -11,6 +11,7 @@ use super::{ListLocation, TextDetail, TextIndex};
 use crate::error::Result;
 use crate::index::cursor::corrupt;
 use crate::index::dictionary::KeyRange;
+use crate::types::{Analysis, AttrId};
 
 /// Bytes of an entry of the section of offsets.
 pub(super) const OFFSET_BYTES: u64 = 4;
@@ -22,6 +23,17 @@ pub struct Term {
     pub text: Box<str>,
     /// Whether it is a prefix.
     pub is_prefix: bool,
+}
+
+/// The terms to look up in one attribute.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FieldTerms {
+    /// The attribute.
+    pub attr: AttrId,
+    /// The analyzer settings.
+    pub analysis: Analysis,
+    /// The distinct terms.
+    pub terms: Vec<Term>,
 }
 
 impl Term {

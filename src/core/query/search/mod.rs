@@ -1,13 +1,14 @@
 //! The search box: text as people type it, translated to a filter and a score. No text is an error.
 //!
 //! Must not know: stored data; the caller looks up the terms and rows that it needs. Read `syntax.rs`, `resolve/` and
-//! `lower.rs` in this order, then `variants.rs`, `typos.rs`, `synonyms.rs`, `tiers.rs` and `semantic.rs`.
+//! `lower.rs` in this order, then `variants.rs`, `numbers.rs`, `typos.rs`, `synonyms.rs`, `tiers.rs` and `semantic.rs`.
 //! The language: `docs/api/search.md`.
 
 mod clause;
 mod condition;
 mod leaf;
 mod lower;
+pub mod numbers;
 mod path;
 mod resolve;
 pub mod semantic;
@@ -73,6 +74,10 @@ pub struct StoredSpellings {
     pub variants: Vec<Variant>,
     /// The attributes that count less, being far shorter than another. Empty if the search names its fields.
     pub short_attributes: Vec<String>,
+    /// Whether several searched attributes have short texts. A sum of their scores would let one word beat several.
+    pub is_catalogue: bool,
+    /// The plain words that no row has beside the others, with a bit for each.
+    pub stray_words: u8,
     /// The synonyms of the namespace.
     pub thesaurus: Option<Arc<Thesaurus>>,
 }
@@ -147,6 +152,18 @@ impl Translation {
     /// Whether it has several words, and few enough that some row may have them all.
     pub fn has_several_plain_words(&self) -> bool {
         self.tiers.is_some() && self.plain_words.len() > 1
+    }
+
+    /// Whether a word is one of some plain words, which are given with a bit for each.
+    pub fn is_among(&self, word: &Word, set: u8) -> bool {
+        let mut numbered_words = self.plain_words.iter().zip(0..u8::BITS);
+        numbered_words.any(|(plain, number)| {
+            set >> number & 1 == 1
+                && plain
+                    .text
+                    .trim_matches(|sign: char| !sign.is_alphanumeric())
+                    == word.text
+        })
     }
 
     /// Whether every match has all its words, though it has no tiers to tell.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use super::StoredSpellings;
 use super::clause::{Clause, TextLeaf};
 use super::lower;
 use crate::query::request::SearchField;
-use crate::query::tiers::{Form, Tiers, WORDS_MAX, Word};
+use crate::query::tiers::{Form, Tiers, WORDS_MAX, Word, WordRole};
 use crate::text::{QueryTokens, is_unspaced};
 use crate::types::tokens::Symbols;
 
@@ -16,6 +17,8 @@ pub(super) struct PlainWord {
     pub(super) clause: Clause,
     /// The stop words that were typed right before it.
     pub(super) n_stop_words: usize,
+    /// Whether it is a stop word of a catalogue, which a full match may lack.
+    pub(super) is_common: bool,
 }
 
 impl PlainWord {
@@ -24,7 +27,7 @@ impl PlainWord {
         (self.text).contains(|letter: char| !letter.is_alphanumeric() || is_unspaced(letter))
     }
 
-    fn to_word(&self) -> Word {
+    fn to_word(&self, role: WordRole) -> Word {
         let is_condition = |leaf: &Clause| {
             matches!(leaf, Clause::Condition { .. }) && *leaf != Clause::match_none()
         };
@@ -40,6 +43,7 @@ impl PlainWord {
                 .map(lower::filter),
             symbols: Symbols::among(self.text.as_bytes()),
             distance: self.n_stop_words + 1,
+            role,
         }
     }
 }
@@ -75,7 +79,11 @@ fn forms(leaf: TextLeaf<'_>) -> impl Iterator<Item = Form> {
 }
 
 /// `None` if scores alone give the order: for many words, and for a single plain one without variants in a single attribute.
-pub(super) fn tiers(words: &[PlainWord], fields: &[SearchField]) -> Option<Arc<Tiers>> {
+pub(super) fn tiers(
+    words: &[PlainWord],
+    fields: &[SearchField],
+    spellings: &StoredSpellings,
+) -> Option<Arc<Tiers>> {
     // Among the rows that have such a word in the same form, the shortest scores most.
     let is_simple = matches!(words, [word] if fields.len() == 1 && !word.has_parts());
     let has_variants = || {
@@ -89,10 +97,23 @@ pub(super) fn tiers(words: &[PlainWord], fields: &[SearchField]) -> Option<Arc<T
     }
     let top_weight = fields.iter().map(|field| field.weight).fold(0.0, f64::max);
     let minor_fields = fields.iter().filter(|field| field.weight < top_weight);
-    let words: Vec<Word> = words.iter().map(PlainWord::to_word).collect();
+    // Beside a single other word, as in `the sea`, a stop word is half of what was typed.
+    let may_lack_common_words = words.iter().filter(|word| !word.is_common).count() > 1;
+    let to_word = |(number, word): (usize, &PlainWord)| {
+        if spellings.stray_words >> number & 1 == 1 {
+            word.to_word(WordRole::Stray)
+        } else if word.is_common && may_lack_common_words {
+            word.to_word(WordRole::Common)
+        } else {
+            word.to_word(WordRole::Required)
+        }
+    };
+    let mut words: Vec<Word> = words.iter().enumerate().map(to_word).collect();
+    words.sort_by_key(|word| word.role == WordRole::Stray);
     words.iter().any(|word| !word.forms.is_empty()).then(|| {
         Arc::new(Tiers {
             words,
+            counts_words: spellings.is_catalogue,
             minor_attributes: minor_fields.map(|field| field.attribute.clone()).collect(),
             weighs_positions: !is_simple,
         })

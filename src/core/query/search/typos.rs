@@ -11,7 +11,9 @@ use super::variants::letter_bits;
 use crate::text::{Analyzer, analyze_query, is_unspaced};
 use crate::types::Analysis;
 
-/// Letters from which a word may have one typo, and two. Shorter words have too many neighbours.
+/// Letters of the shortest word that is corrected. It has so many neighbours that only the words beside it can tell a typo.
+const SHORT_WORD_LETTERS: usize = 3;
+/// Letters from which a word by itself may have one typo, and two.
 const ONE_TYPO_LETTERS_MIN: usize = 4;
 const TWO_TYPOS_LETTERS_MIN: usize = 8;
 /// Letters of the longest word that is corrected.
@@ -84,7 +86,7 @@ impl Word {
             .strip_suffix("'s")
             .or(text.strip_suffix("\u{2019}s"))
             .unwrap_or(text);
-        if !(ONE_TYPO_LETTERS_MIN..=LETTERS_MAX).contains(&owner.chars().count())
+        if !(SHORT_WORD_LETTERS..=LETTERS_MAX).contains(&owner.chars().count())
             || !owner.chars().all(is_letter)
         {
             return None;
@@ -108,6 +110,15 @@ impl Word {
             text: text.to_owned(),
             terms,
         })
+    }
+
+    /// Whether it is corrected only if a document then has all words of the search.
+    pub fn is_short(&self) -> bool {
+        self.text
+            .chars()
+            .take_while(|letter| letter.is_alphabetic())
+            .count()
+            < ONE_TYPO_LETTERS_MIN
     }
 
     fn edits_max(&self) -> usize {

@@ -2,13 +2,14 @@
 //!
 //! Tokenizers keep these apart, so the search asks for all that occur. The caller finds out which do.
 
+use super::numbers;
 use crate::text::spellings::{self, PART_LETTERS_MIN, UNFINISHED_PART_LETTERS_MIN};
 use crate::text::{
     QueryTokens, accented_forms, analyze_query, has_other_spelling, is_stop_word, is_unspaced,
     push_folded,
 };
 use crate::types::tokens::Derivation;
-use crate::types::{Analysis, Tokenizer};
+use crate::types::{Analysis, Language, Tokenizer};
 
 /// Letters of the longest word that has variants.
 const LETTERS_MAX: usize = 32;
@@ -141,6 +142,11 @@ impl TypedWord {
         }
     }
 
+    /// Whether its variants stand in for a stem, so that it needs them in a search of any length.
+    pub fn has_inflections(&self) -> bool {
+        self.key.starts_with(spellings::is_devanagari)
+    }
+
     fn is_prefix(&self) -> bool {
         self.terms.prefix.is_some()
     }
@@ -166,7 +172,7 @@ impl TypedWord {
         prefixes
     }
 
-    /// The variants to look up: single terms, prefixes and the parts of identifiers. `stored_terms` are those of the dictionary that pass [`may_write_any`].
+    /// The variants to look up: single terms, prefixes, and the parts of identifiers and formulas. `stored_terms` are those of the dictionary that pass [`may_write_any`].
     pub fn candidates(&self, stored_terms: &[Box<str>]) -> Vec<QueryTokens> {
         let mut candidates: Vec<QueryTokens> = Vec::new();
         let mut add = |candidate: Option<QueryTokens>| {
@@ -189,13 +195,20 @@ impl TypedWord {
         {
             add(self.analyzed(owner, false));
         }
+        let has_decimal_point = self.analysis.language == Language::English;
+        for spelling in numbers::other_spellings(&self.text, has_decimal_point) {
+            add(Some(analyze_query(&self.analysis, &[&spelling], false))
+                .filter(|terms| !terms.is_empty()));
+        }
         for compound in &self.compounds {
             add(self.analyzed(&compound.text, compound.is_prefix));
         }
         if let [(_, term)] = &self.terms.tokens[..] {
             for spelling in spellings::other_spellings(term) {
                 add(self.analyzed(&spelling, false));
-                add(self.analyzed(&spelling, self.is_prefix()));
+                if self.is_prefix() {
+                    add(self.analyzed(&spelling, true));
+                }
             }
         }
         if !is_stop_word(&self.analysis, &self.text) {

@@ -1,6 +1,6 @@
 //! Judges from their positions how closely a row has the words of a search.
 
-use super::{BoundTiers, TermRole, WORDS_MAX};
+use super::{BoundTiers, TermRole, WORDS_MAX, WordRole};
 use crate::error::Result;
 use crate::error::cancellation::checkpoint;
 use crate::index::Occurrences;
@@ -14,7 +14,8 @@ const DISTANCE_MAX: usize = 8;
 
 /// The closeness of a row to the words; a greater one ranks first.
 ///
-/// From the highest bits: that it has all words, those spelled as typed, the adjacent pairs, its symbols, and its coverage.
+/// A full match has, from the highest bits: the words spelled as typed, the adjacent pairs, its symbols, and its coverage. Another row
+/// has only the number of its words.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tier(pub(super) u32);
 
@@ -25,9 +26,18 @@ const START: u32 = WHOLE - 1;
 /// The most repetitions of a whole value's words that are told apart.
 const REPEATS_MAX: u32 = 15;
 
+/// Whether a tier, as a sort key has it, is that of a row with all required words.
+pub fn is_full_match(tier: f64) -> bool {
+    tier >= f64::from(Tier::of_full_match(0).0)
+}
+
 impl Tier {
-    pub(super) fn new(n_exact_words: usize) -> Self {
+    pub(super) fn of_full_match(n_exact_words: usize) -> Self {
         Self((n_exact_words as u32 + 1) << 24)
+    }
+
+    pub(super) fn is_full_match(self) -> bool {
+        is_full_match(self.0.into())
     }
 
     fn with_positions(self, n_pairs: u32, has_symbols: bool, coverage: u32) -> Self {
@@ -58,7 +68,7 @@ struct Value {
 struct Judge<'a> {
     tiers: &'a BoundTiers,
     fields: &'a [Occurrences],
-    all_words: u8,
+    required: u8,
     /// By distance, the words that may follow the one before them at it.
     within: [u8; DISTANCE_MAX + 1],
     values: Vec<Value>,
@@ -98,8 +108,8 @@ impl BoundTiers {
             }
             let open_rows: Vec<u32> = open_indexes.iter().map(|index| rows[*index]).collect();
             hits.clear();
-            for ((field, occurrences), number) in self.fields.iter().zip(fields).zip(0..) {
-                for (term, role) in field.roles.iter().enumerate() {
+            for ((field, occurrences), number) in self.roles.iter().zip(fields).zip(0..) {
+                for (term, role) in field.judged_terms() {
                     occurrences.each_in(term, &open_rows, |index, occurrence| {
                         hits.push(Hit {
                             row: index as u32,
@@ -135,10 +145,14 @@ impl<'a> Judge<'a> {
         Self {
             tiers,
             fields,
-            all_words: within(0),
+            required: tiers.unbound.words_with(WordRole::Required),
             within: std::array::from_fn(within),
             values: Vec::new(),
         }
+    }
+
+    fn are_all(&self, words: u8) -> bool {
+        words & self.required == self.required
     }
 
     fn complete(&mut self, tier: Tier, row: u32, hits: &[Hit]) -> Tier {
@@ -154,7 +168,7 @@ impl<'a> Judge<'a> {
         };
         for hits in hits.chunk_by(|a, b| a.field == b.field) {
             let number = hits[0].field as usize;
-            let (field, n_tokens) = (&self.tiers.fields[number], self.fields[number].length(row));
+            let (field, n_tokens) = (&self.tiers.roles[number], self.fields[number].length(row));
             let tokens = || hits.chunk_by(|a, b| a.position == b.position);
             // One of many tags says less about a row than its whole title.
             let is_one_text = !field.is_list || hits.iter().all(|hit| hit.position < POSITION_GAP);
@@ -183,9 +197,9 @@ impl<'a> Judge<'a> {
             let is_whole =
                 is_whole && tokens().all(|token| covering(token, |hit| hit.role.words) != 0);
             // The request's weights must prevail.
-            if !field.is_minor && is_whole && words == self.all_words {
+            if !field.is_minor && is_whole && self.are_all(words) {
                 coverage = WHOLE;
-            } else if !field.is_minor && leading_words == self.all_words {
+            } else if !field.is_minor && self.are_all(leading_words) {
                 coverage = coverage.max(START);
             }
             self.values.push(Value {
@@ -208,7 +222,8 @@ impl<'a> Judge<'a> {
         let whole_values = self
             .values
             .iter()
-            .filter(|value| value.is_whole && value.words != self.all_words);
+            .filter(|value| value.is_whole && value.words & self.required != 0)
+            .filter(|value| !self.are_all(value.words));
         let costs = whole_values.flat_map(|whole| {
             // The score counts the author's name once more for each other value that has it, which says nothing for the row.
             let n_repeats: u32 = self
@@ -217,7 +232,7 @@ impl<'a> Judge<'a> {
                 .map(|value| (value.words & whole.words).count_ones())
                 .sum();
             let n_repeats = (n_repeats - whole.words.count_ones()).min(REPEATS_MAX);
-            let rest = self.all_words & !whole.words;
+            let rest = self.required & !whole.words;
             let values = self
                 .values
                 .iter()
@@ -236,7 +251,7 @@ impl<'a> Judge<'a> {
     fn has_symbols(&self, hits: &[Hit]) -> bool {
         let words = self.tiers.unbound.words.iter().zip(0..WORDS_MAX);
         words
-            .filter(|(word, _)| word.symbols != Symbols::default())
+            .filter(|(word, _)| word.role != WordRole::Stray && word.symbols != Symbols::default())
             .all(|(word, number)| {
                 let own_hits = hits.iter().filter(|hit| hit.role.words >> number & 1 == 1);
                 Symbols(own_hits.fold(0, |bits, hit| bits | hit.symbols.0)).contains(word.symbols)

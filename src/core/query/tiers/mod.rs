@@ -1,11 +1,13 @@
-//! The order of the rows that have all words of a search: they come first, and among them exact spellings, then adjacent words.
+//! The order of a search's rows before their scores: rows that have all words come first, and among them exact spellings, then
+//! adjacent words. In a catalogue, the other rows follow by the number of their words.
 //!
 //! Owns: a row's tier, which depends on that row alone, so that parts rank their rows by themselves. Must not know: the syntax of a
-//! search, how posting lists are read. Read `matches.rs` first, then `judge.rs`.
+//! search, how posting lists are read. Read `matches.rs` first, then `judge.rs` and `strays.rs`.
 
 mod judge;
 mod matches;
 mod pairs;
+mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,13 +17,15 @@ use serde::{Deserialize, Serialize};
 use super::attribute::not_found;
 use crate::error::Result;
 use crate::filter::{self, BoundFilter};
-use crate::index::{Term, TextDetail};
+use crate::index::{FieldTerms, Term, TextDetail};
 use crate::text::QueryTokens;
 use crate::types::filter::Filter;
 use crate::types::tokens::{Derivation, Symbols};
-use crate::types::{Analysis, AttrId, AttributeType, NamespaceSchema};
+use crate::types::{AttributeType, NamespaceSchema};
 
-pub use matches::FullMatches;
+pub use judge::is_full_match;
+pub use matches::TieredRows;
+pub use strays::WordSets;
 
 /// Words of the longest search that has tiers. Few rows have all words of a longer one, and its score finds them.
 pub const WORDS_MAX: usize = 8;
@@ -34,7 +38,10 @@ const TIER_SCORE_RATIO_MAX: f64 = 0.9;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tiers {
+    /// In the typed order, but with the stray words last.
     pub(super) words: Vec<Word>,
+    /// Whether the rows that lack a word are ranked by the number of their words.
+    pub(super) counts_words: bool,
     /// The attributes that the request weighs less than another.
     pub(super) minor_attributes: BTreeSet<String>,
     /// Whether it counts where a row has the words, and not only how it spells them.
@@ -52,6 +59,28 @@ pub(super) struct Word {
     pub(super) symbols: Symbols,
     /// The position, less that of the word before it.
     pub(super) distance: usize,
+    pub(super) role: WordRole,
+}
+
+/// The part that a word has in the tiers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum WordRole {
+    /// A row needs the word to be a full match.
+    Required,
+    /// A stop word, which counts only by its position.
+    Common,
+    /// A word that no row has beside the required ones. Counts only among the rows that are no full match.
+    Stray,
+}
+
+impl Tiers {
+    /// The words that have a role, with a bit for each.
+    fn words_with(&self, role: WordRole) -> u8 {
+        let numbered_words = self.words.iter().zip(0..WORDS_MAX);
+        numbered_words.fold(0, |bits, (word, number)| {
+            bits | u8::from(word.role == role) << number
+        })
+    }
 }
 
 /// A way in which a row may have a word: all of some terms.
@@ -71,28 +100,23 @@ pub struct BoundTiers {
     /// The form that other servers are sent.
     pub unbound: Arc<Tiers>,
     /// The attributes with text.
-    pub fields: Vec<TierField>,
+    pub fields: Vec<FieldTerms>,
+    roles: Vec<FieldRoles>,
     /// The test of each word in other attributes.
     pub conditions: Vec<Option<BoundFilter>>,
     /// The forms of each word.
     forms: Vec<Vec<BoundForm>>,
 }
 
-/// The terms to look up in one attribute.
+/// The parts that an attribute and its terms have in the tiers.
 #[derive(Debug, Clone, PartialEq)]
-pub struct TierField {
-    /// The attribute.
-    pub attr: AttrId,
-    /// The analyzer settings.
-    pub analysis: Analysis,
-    /// The distinct terms.
-    pub terms: Vec<Term>,
-    roles: Vec<TermRole>,
+struct FieldRoles {
+    terms: Vec<TermRole>,
     is_list: bool,
     is_minor: bool,
 }
 
-/// The words that a term stands for, with a bit for each.
+/// The words that a term stands for, with a bit for each. Stray words have none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 struct TermRole {
     words: u8,
@@ -116,6 +140,7 @@ impl BoundTiers {
         let mut bound = Self {
             unbound: Arc::clone(tiers),
             fields: Vec::new(),
+            roles: Vec::new(),
             conditions: Vec::new(),
             forms: Vec::new(),
         };
@@ -125,17 +150,17 @@ impl BoundTiers {
             .iter()
             .zip((0..WORDS_MAX).map(|number| 1_u8 << number))
         {
+            let bit = if word.role == WordRole::Stray { 0 } else { bit };
             let mut forms = Vec::with_capacity(word.forms.len());
             for form in &word.forms {
                 let number = *field_numbers
                     .entry(&form.attribute)
                     .or_insert(bound.fields.len());
                 if number == bound.fields.len() {
-                    bound
-                        .fields
-                        .push(TierField::new(&form.attribute, tiers, schema)?);
+                    bound.add_field(&form.attribute, schema)?;
                 }
                 let field = &mut bound.fields[number];
+                let roles = &mut bound.roles[number].terms;
                 let tokens = form.terms.tokens.iter().map(|token| (token, false));
                 let mut terms = Vec::new();
                 for ((position, text), is_prefix) in
@@ -148,17 +173,17 @@ impl BoundTiers {
                                 text: text.clone(),
                                 is_prefix,
                             });
-                            field.roles.push(TermRole {
+                            roles.push(TermRole {
                                 is_stem: Derivation::of(&**text) == Some(Derivation::Stem),
                                 ..TermRole::default()
                             });
                             field.terms.len() - 1
                         });
-                    field.roles[term].words |= bit;
+                    roles[term].words |= bit;
                     terms.push((*position, term));
                 }
                 if let Some((_, last_term)) = terms.last() {
-                    field.roles[*last_term].ends |= bit;
+                    roles[*last_term].ends |= bit;
                     forms.push(BoundForm {
                         field: number,
                         terms,
@@ -177,6 +202,21 @@ impl BoundTiers {
         Ok(bound)
     }
 
+    fn add_field(&mut self, name: &str, schema: &NamespaceSchema) -> Result<()> {
+        let attribute = schema.get(name).ok_or_else(|| not_found(name))?;
+        self.fields.push(FieldTerms {
+            attr: attribute.id,
+            analysis: attribute.full_text.ok_or_else(|| not_found(name))?.analysis,
+            terms: Vec::new(),
+        });
+        self.roles.push(FieldRoles {
+            terms: Vec::new(),
+            is_list: matches!(attribute.kind, AttributeType::Array(_)),
+            is_minor: self.unbound.minor_attributes.contains(name),
+        });
+        Ok(())
+    }
+
     /// The detail in which the terms must be loaded.
     pub fn detail(&self) -> TextDetail {
         match self.unbound.weighs_positions
@@ -193,17 +233,11 @@ impl BoundTiers {
     }
 }
 
-impl TierField {
-    fn new(name: &str, tiers: &Tiers, schema: &NamespaceSchema) -> Result<Self> {
-        let attribute = schema.get(name).ok_or_else(|| not_found(name))?;
-        Ok(Self {
-            attr: attribute.id,
-            analysis: attribute.full_text.ok_or_else(|| not_found(name))?.analysis,
-            terms: Vec::new(),
-            roles: Vec::new(),
-            is_list: matches!(attribute.kind, AttributeType::Array(_)),
-            is_minor: tiers.minor_attributes.contains(name),
-        })
+impl FieldRoles {
+    /// The number and role of each term whose positions count.
+    fn judged_terms(&self) -> impl Iterator<Item = (usize, &TermRole)> {
+        let roles = self.terms.iter().enumerate();
+        roles.filter(|(_, role)| role.words != 0)
     }
 }
 

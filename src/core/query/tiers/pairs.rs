@@ -1,6 +1,6 @@
 //! Finds the adjacent words of long texts without sorting their occurrences. In most such rows, nothing else counts.
 
-use super::BoundTiers;
+use super::{BoundTiers, WordRole};
 use crate::error::Result;
 use crate::index::Occurrences;
 
@@ -28,7 +28,7 @@ impl BoundTiers {
         }
         let mut pairs = vec![Some(0); rows.len()];
         for (field, occurrences) in self
-            .fields
+            .roles
             .iter()
             .zip(fields)
             .filter(|(_, found)| found.total_postings() > 0)
@@ -39,7 +39,7 @@ impl BoundTiers {
                 starts.push(starts[starts.len() - 1] + 2 * occurrences.length(*row) as usize + 2);
             }
             let (mut cells, mut n_hits) = (vec![0_u8; starts[rows.len()]], vec![0_u32; rows.len()]);
-            for (term, role) in field.roles.iter().enumerate() {
+            for (term, role) in field.judged_terms() {
                 occurrences.each_in(term, rows, |index, occurrence| {
                     let cell = starts[index] + occurrence.position;
                     match &mut pairs[index] {
@@ -53,14 +53,14 @@ impl BoundTiers {
                     }
                 })?;
             }
-            let all_words = u8::MAX >> (u8::BITS as usize - self.forms.len());
+            let required = self.unbound.words_with(WordRole::Required);
             for (index, row) in rows
                 .iter()
                 .enumerate()
                 .filter(|(index, _)| n_hits[*index] > 0)
             {
                 let [first, second] = [0, 1].map(|position| cells[starts[index] + position]);
-                let may_begin = first == all_words || (first != 0 && second != 0);
+                let may_begin = first & required == required || (first != 0 && second != 0);
                 if may_begin || n_hits[index] >= occurrences.length(*row) {
                     pairs[index] = None;
                 }

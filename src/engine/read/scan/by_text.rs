@@ -18,7 +18,7 @@ use crate::lsm::Chunk;
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::query::score::BoundScore;
-use crate::query::tiers::FullMatches;
+use crate::query::tiers::TieredRows;
 use crate::read::source::{Clause, Part, PartId, ScoreColumns, Source, Texts};
 use crate::rows;
 use crate::rows::ComputedColumn;
@@ -29,7 +29,7 @@ use crate::types::{AttrId, DocId, IdKind, limits};
 const ORDINARY_WEIGHTS: RangeInclusive<f64> = 1e-100..=1e100;
 
 /// The weight of each score column, and the rows whose tiers count before the sum.
-type WeightedSum<'a> = (&'a [(AttrId, f64)], Option<&'a FullMatches>);
+type WeightedSum<'a> = (&'a [(AttrId, f64)], Option<&'a TieredRows>);
 
 /// Candidate rows of a part, ascending, and their scores.
 struct Candidates {
@@ -81,7 +81,7 @@ impl Candidates {
         Ok(scores.found.iter().map(candidate).collect())
     }
 
-    fn with_tiers(mut self, matches: Option<&FullMatches>) -> Self {
+    fn with_tiers(mut self, matches: Option<&TieredRows>) -> Self {
         self.score_columns
             .extend(matches.map(|matches| matches.column(&self.rows)));
         self
@@ -214,14 +214,14 @@ fn top_in_chunk(
     let text_ranking = source.texts.as_deref().zip(order.by_text());
     let (texts, score) = text_ranking.ok_or_else(not_looked_up)?;
     let part = PartId::Tail(chunk_number);
-    let full_matches = tiers::in_chunk(source, chunk, order, live_mask, k)?;
+    let tiered_rows = tiers::in_chunk(source, chunk, order, live_mask, k)?;
     let matches = match (texts.only_clause(score), score.text_weights()) {
-        (Some(clause), _) if full_matches.is_none() => {
+        (Some(clause), _) if tiered_rows.is_none() => {
             top_with_ties(texts, clause, part, live_mask, k)?
         }
         (_, Some(weights)) => {
             let rows =
-                competitive_rows(texts, part, live_mask, (&weights, full_matches.as_ref()), k)?;
+                competitive_rows(texts, part, live_mask, (&weights, tiered_rows.as_ref()), k)?;
             if rows.count() == 0 {
                 return Ok(Vec::new());
             }
@@ -229,7 +229,7 @@ fn top_in_chunk(
         }
         (_, None) => candidates(texts, part, live_mask, score)?,
     };
-    let matches = matches.with_tiers(full_matches.as_ref());
+    let matches = matches.with_tiers(tiered_rows.as_ref());
     if matches.rows.is_empty() {
         return Ok(Vec::new());
     }
@@ -327,7 +327,7 @@ fn top_candidates(
     texts: &Texts,
     segment_number: usize,
     live_mask: &RowMask,
-    (score, order, matches): (&BoundScore, &Arc<BoundOrder>, Option<&FullMatches>),
+    (score, order, matches): (&BoundScore, &Arc<BoundOrder>, Option<&TieredRows>),
     k: usize,
 ) -> Result<Candidates> {
     let part = PartId::Segment(segment_number);
@@ -398,7 +398,7 @@ fn competitive_rows(
     });
     let addends: Vec<Addend<'_>> = addends.collect::<Result<_>>()?;
     let (mut rows, contested) = matches
-        .unwrap_or(&FullMatches::default())
+        .unwrap_or(&TieredRows::default())
         .split(k, live_mask.len());
     let n_missing = k - rows.count();
     match contested {
@@ -425,7 +425,7 @@ fn top_by_weighted_sum(
     texts: &Texts,
     part: PartId,
     live_mask: &RowMask,
-    (weights, full_matches): WeightedSum<'_>,
+    (weights, tiered_rows): WeightedSum<'_>,
     k: usize,
 ) -> Result<Candidates> {
     let mut matches_by_column = BTreeMap::new();
@@ -450,7 +450,7 @@ fn top_by_weighted_sum(
         addend.row == sum.row
     });
     if k < sums.len() {
-        let tier = |sum: &ScoredRow| full_matches.map_or(0, |matches| matches.tier(sum.row));
+        let tier = |sum: &ScoredRow| tiered_rows.map_or(0, |matches| matches.tier(sum.row));
         let mut ranked: Vec<(u32, ScoredRow)> =
             sums.into_iter().map(|sum| (tier(&sum), sum)).collect();
         ranked.select_nth_unstable_by(k, |(tier_a, a), (tier_b, b)| {

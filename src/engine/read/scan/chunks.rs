@@ -2,6 +2,7 @@
 
 use crate::error::Result;
 use crate::filter::{self, BoundFilter, RowMask, TokenTest};
+use crate::index::{FieldTerms, Occurrences, TextDetail};
 use crate::lsm::{Chunk, TailView};
 use crate::namespace::ChunkText;
 use crate::read::source::Source;
@@ -64,6 +65,19 @@ pub(in crate::read) fn matching_in_chunk(
         }
     }
     Ok(mask)
+}
+
+/// The rows and positions of the terms of each field in a chunk.
+pub(in crate::read) fn occurrences_in_chunk(
+    chunk: &Chunk,
+    fields: &[FieldTerms],
+    detail: TextDetail,
+) -> Result<Vec<Occurrences>> {
+    let load = |field: &FieldTerms| {
+        let text = ChunkText::of(chunk, field.attr, field.analysis)?;
+        text.index.occurrences(&field.terms, detail)
+    };
+    fields.iter().map(load).collect()
 }
 
 /// The visible rows of a chunk.

@@ -5,16 +5,15 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 use futures::stream::TryStreamExt;
 
-use super::chunks::matching_in_chunk;
+use super::chunks::{matching_in_chunk, occurrences_in_chunk};
 use super::filter::{matching_rows, narrow};
 use crate::boxed;
 use crate::error::Result;
 use crate::filter::{BoundFilter, RowMask};
-use crate::index::{Occurrences, TextInMemory};
+use crate::index::{FieldTerms, Occurrences, TextInMemory};
 use crate::lsm::Chunk;
-use crate::namespace::ChunkText;
 use crate::query::order::BoundOrder;
-use crate::query::tiers::{BoundTiers, FullMatches, READ_ROWS, TierField};
+use crate::query::tiers::{BoundTiers, READ_ROWS, TieredRows};
 use crate::read::source::{Part, PartId, Source, Texts};
 use crate::store::cache::Purpose;
 use crate::text::Analyzer;
@@ -24,23 +23,18 @@ fn rows_needed(order: &BoundOrder, k: usize) -> usize {
     if order.per.is_some() { usize::MAX } else { k }
 }
 
-/// Finds those of `rows` in a chunk that have all words, as far as the best `k` need them; `None` if the order has no tiers.
+/// Finds those of `rows` in a chunk that have a tier, as far as the best `k` need them; `None` if the order has no tiers.
 pub(super) fn in_chunk(
     source: &Source,
     chunk: &Chunk,
     order: &BoundOrder,
     rows: &RowMask,
     k: usize,
-) -> Result<Option<FullMatches>> {
+) -> Result<Option<TieredRows>> {
     let Some(tiers) = &order.tiers else {
         return Ok(None);
     };
-    let load = |field: &TierField| {
-        ChunkText::of(chunk, field.attr, field.analysis)?
-            .index
-            .occurrences(&field.terms, tiers.detail())
-    };
-    let fields: Vec<Occurrences> = tiers.fields.iter().map(load).collect::<Result<_>>()?;
+    let fields = occurrences_in_chunk(chunk, &tiers.fields, tiers.detail())?;
     let conditions = tiers.conditions.iter().map(|condition| {
         condition
             .as_ref()
@@ -49,7 +43,7 @@ pub(super) fn in_chunk(
     });
     let conditions: Vec<_> = conditions.collect::<Result<_>>()?;
     tiers
-        .full_matches(&fields, &conditions, rows, rows_needed(order, k))
+        .tiered_rows(&fields, &conditions, rows, rows_needed(order, k))
         .map(Some)
 }
 
@@ -61,7 +55,7 @@ pub(super) async fn in_segment(
     order: &BoundOrder,
     rows: &Arc<RowMask>,
     k: usize,
-) -> Result<Option<FullMatches>> {
+) -> Result<Option<TieredRows>> {
     let Some(tiers) = &order.tiers else {
         return Ok(None);
     };
@@ -78,9 +72,9 @@ pub(super) async fn in_segment(
     let n_bytes =
         rows.len() as u64 / 8 + fields.iter().map(Occurrences::total_postings).sum::<u64>();
     let (shared_tiers, rows, k) = (Arc::clone(tiers), Arc::clone(rows), rows_needed(order, k));
-    let find = move || shared_tiers.full_matches(&fields, &conditions, &rows, k);
+    let find = move || shared_tiers.tiered_rows(&fields, &conditions, &rows, k);
     let matches = part.context.compute.run_sized(n_bytes, find).await??;
-    match lacks_positions && !matches.rows().is_empty() {
+    match lacks_positions && !matches.full_matches().is_empty() {
         true => judge_best_by_texts(part, texts, tiers, matches)
             .await
             .map(Some),
@@ -102,8 +96,8 @@ async fn judge_best_by_texts(
     part: &Part,
     texts: &Arc<Texts>,
     tiers: &Arc<BoundTiers>,
-    matches: FullMatches,
-) -> Result<FullMatches> {
+    matches: TieredRows,
+) -> Result<TieredRows> {
     let (texts, id) = (Arc::clone(texts), PartId::Segment(part.segment_number));
     let choose = move || best_rows(&texts, id, &matches).map(|rows| (rows, matches));
     let (rows, mut matches) = part.context.compute.run(choose).await??;
@@ -119,7 +113,7 @@ async fn judge_best_by_texts(
         .await?;
     let tiers = Arc::clone(tiers);
     let judge = move || {
-        let index = |field: &TierField| {
+        let index = |field: &FieldTerms| {
             let mut analyzer = Analyzer::new(&field.analysis);
             let index = TextInMemory::of(&batches, field.attr, |texts, visit| {
                 analyzer.tokenize(texts, visit)
@@ -133,10 +127,11 @@ async fn judge_best_by_texts(
     part.context.compute.run(judge).await?
 }
 
-/// The best matches by their tiers so far, and then by the sum of their scores; ascending.
-fn best_rows(texts: &Texts, part: PartId, matches: &FullMatches) -> Result<Arc<[u32]>> {
-    let columns = texts.score_rows(part, matches.rows())?;
-    let ranked_rows = matches.rows().iter().enumerate().map(|(index, row)| {
+/// The best full matches by their tiers so far, and then by the sum of their scores; ascending.
+fn best_rows(texts: &Texts, part: PartId, matches: &TieredRows) -> Result<Arc<[u32]>> {
+    let full_matches = matches.full_matches();
+    let columns = texts.score_rows(part, &full_matches)?;
+    let ranked_rows = full_matches.iter().enumerate().map(|(index, row)| {
         let score: f64 = columns.iter().map(|(_, scores)| scores[index]).sum();
         // Scores are positive, so their bits sort in numeric order.
         (

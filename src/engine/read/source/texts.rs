@@ -13,7 +13,7 @@ use crate::index::{Corpus, Occurrences, Postings, Scorer};
 use crate::query::compute::BoundCompute;
 use crate::query::reply::ComputedValue;
 use crate::query::score::{BoundScore, TextClause};
-use crate::query::tiers::FullMatches;
+use crate::query::tiers::TieredRows;
 use crate::rows;
 use crate::text::{self, HighlightTerms};
 use crate::types::tokens::Derivation;
@@ -178,7 +178,7 @@ impl Texts {
         &self,
         chunk: usize,
         batch: &RecordBatch,
-        matches: Option<&FullMatches>,
+        matches: Option<&TieredRows>,
     ) -> Result<RecordBatch> {
         let rows: Vec<u32> = (0..batch.num_rows() as u32).collect();
         let mut columns = self.score_rows(PartId::Tail(chunk), &rows)?;

@@ -9,13 +9,14 @@ use std::sync::atomic::AtomicU64;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
+use super::occurrences;
 use crate::boxed;
 use crate::error::{Error, Result};
-use crate::index::{Corpus, Occurrences, Postings, Scorer, TextDetail};
+use crate::index::{Corpus, Occurrences, Postings, Scorer};
 use crate::namespace::{ChunkText, SEGMENT_CONCURRENCY, with_segment_context};
 use crate::query::BoundQuery;
 use crate::query::score::TextClause;
-use crate::query::tiers::{BoundTiers, TierField};
+use crate::query::tiers::BoundTiers;
 use crate::read::scan::chunks::{live_in_chunk, split_among_threads};
 use crate::read::scan::prune::prune_segments;
 use crate::read::source::{Clause, Part, Source, Texts};
@@ -109,36 +110,9 @@ async fn load_words(
         .await
 }
 
-#[boxed]
 async fn segment_words(part: Part, tiers: Arc<BoundTiers>) -> Result<(usize, Arc<[Occurrences]>)> {
-    let loads: Vec<_> = tiers
-        .fields
-        .iter()
-        .map(|field| read_occurrences(&part, field, tiers.detail()))
-        .collect();
-    let fields = future::try_join_all(loads).await;
-    let fields = fields.map_err(|error| with_segment_context(error, part.reader.segment()))?;
+    let fields = occurrences::in_segment(&part, &tiers.fields, tiers.detail()).await?;
     Ok((part.segment_number, fields.into()))
-}
-
-async fn read_occurrences(
-    part: &Part,
-    field: &TierField,
-    detail: TextDetail,
-) -> Result<Occurrences> {
-    let reader = &part.reader;
-    if reader.segment().serves_text(field.attr, &field.analysis)
-        && let Some(occurrences) = part.or_fall_back(
-            reader
-                .occurrences(field.attr, &field.terms, detail, false)
-                .await,
-        )?
-    {
-        return Ok(occurrences);
-    }
-    Box::pin(reader.text_of_documents(field.attr, field.analysis))
-        .await?
-        .occurrences(&field.terms, detail)
 }
 
 #[boxed]

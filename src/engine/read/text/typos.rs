@@ -32,13 +32,17 @@ pub(in crate::read) async fn correct(
     Ok(corrections.into_iter().flatten().collect())
 }
 
-/// Corrects the rarest word that documents do contain, if a near term is far more frequent. Errors and cancel safety: as [`correct`].
+/// Corrects the rarest of the words that [`correct`] is not given: the long ones that documents have, and the short ones that none has.
+///
+/// Errors and cancel safety: as [`correct`].
 pub(in crate::read) async fn correct_rarest(
     source: &Source,
     words: &[(Word, u64)],
 ) -> Result<Option<Correction>> {
-    let present_words = words.iter().filter(|(_, frequency)| *frequency > 0);
-    let Some((word, frequency)) = present_words.min_by_key(|(_, frequency)| *frequency) else {
+    let suspects = words
+        .iter()
+        .filter(|(word, frequency)| word.is_short() == (*frequency == 0));
+    let Some((word, frequency)) = suspects.min_by_key(|(_, frequency)| *frequency) else {
         return Ok(None);
     };
     correct_word(source, word, *frequency).await

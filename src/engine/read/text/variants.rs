@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use futures::future::{FutureExt, OptionFuture, try_join, try_join_all};
 
+use super::codes;
 use super::terms::{Frequencies, Vocabulary};
 use crate::error::Result;
+use crate::query::search::numbers::Code;
 use crate::query::search::variants::{TypedWord, Variant, may_write_any, rarity, variant_weight};
 use crate::query::tiers::WORDS_MAX;
 use crate::read::source::Source;
@@ -19,6 +21,8 @@ pub(in crate::read) const WHOLE_DICTIONARY_TERMS_MAX: u64 = 300_000;
 /// Words of one search that are looked up, and the prefixes that are tried for one of them. Each prefix is a lookup of its own.
 const LOOKED_UP_WORDS_MAX: usize = 32;
 const PREFIXES_MAX: usize = 8;
+/// Long numbers of one search whose groupings are looked up.
+const CODES_MAX: usize = 2;
 
 /// The average tokens from which an attribute is long, and the times that it must be longer than a short one.
 const LONG_TEXT_TOKENS_MIN: f64 = 40.0;
@@ -33,6 +37,8 @@ pub(in crate::read) struct FoundWords {
     pub(in crate::read) stem_frequencies: BTreeMap<String, u64>,
     /// The attributes that are far shorter than a long one.
     pub(in crate::read) short_attributes: Vec<String>,
+    /// Whether several attributes have short texts.
+    pub(in crate::read) is_catalogue: bool,
     /// The score of a text of average length that has each word once.
     pub(in crate::read) ideal_score: f64,
 }
@@ -60,7 +66,12 @@ pub(in crate::read) async fn find(source: &Source, words: &[TypedWord]) -> Resul
     for lookup in &lookups {
         variants.push(lookup.variants(&known_words));
     }
-    let variants = try_join_all(variants).await?.concat();
+    let mut variants = try_join_all(variants).await?.concat();
+    let mut groupings = Vec::new();
+    for lookup in &lookups {
+        groupings.push(lookup.groupings(source, &known_words));
+    }
+    variants.extend(try_join_all(groupings).await?.concat());
     let mut stem_frequencies = BTreeMap::new();
     for Lookup { words, counts, .. } in &lookups {
         for word in words {
@@ -71,6 +82,10 @@ pub(in crate::read) async fn find(source: &Source, words: &[TypedWord]) -> Resul
     }
     let ideal_score = ideal_score(&lookups);
     let short_attributes = short_attributes(source, &lookups);
+    let is_short = |lookup: &&Lookup<'_>| {
+        lookup.counts.n_texts > 0 && lookup.counts.average_length() < LONG_TEXT_TOKENS_MIN
+    };
+    let is_catalogue = lookups.iter().filter(is_short).count() > 1;
     let frequencies = lookups
         .into_iter()
         .map(|lookup| (lookup.attribute.to_owned(), lookup.counts.by_term));
@@ -79,6 +94,7 @@ pub(in crate::read) async fn find(source: &Source, words: &[TypedWord]) -> Resul
         frequencies: frequencies.collect(),
         stem_frequencies,
         short_attributes,
+        is_catalogue,
         ideal_score,
     })
 }
@@ -107,8 +123,7 @@ fn ideal_score(lookups: &[Lookup<'_>]) -> f64 {
 
 /// Attributes with an older tokenizer keep their scores.
 fn short_attributes(source: &Source, lookups: &[Lookup<'_>]) -> Vec<String> {
-    let length =
-        |lookup: &Lookup<'_>| lookup.counts.n_tokens as f64 / lookup.counts.n_texts.max(1) as f64;
+    let length = |lookup: &Lookup<'_>| lookup.counts.average_length();
     let longest = lookups.iter().map(length).fold(0.0, f64::max);
     let is_short = |lookup: &&Lookup<'_>| {
         let settings = (source.schema.get(lookup.attribute)).and_then(|schema| schema.full_text);
@@ -163,6 +178,10 @@ impl Counts {
         })
     }
 
+    fn average_length(&self) -> f64 {
+        self.n_tokens as f64 / self.n_texts.max(1) as f64
+    }
+
     fn of_stem(&self, word: &TypedWord) -> u64 {
         let count = word.stem.as_ref().and_then(|stem| self.of(stem));
         count.unwrap_or(0)
@@ -187,7 +206,7 @@ impl Candidates {
         for (number, word) in words
             .iter()
             .enumerate()
-            .filter(|(_, word)| is_short || !is_known(word))
+            .filter(|(_, word)| is_short || !is_known(word) || word.has_inflections())
         {
             let mut n_prefixes = 0;
             // The halves of a word score even where they lie apart, and in a long search no tier makes up for that.
@@ -267,8 +286,10 @@ impl<'a> Lookup<'a> {
             .collect();
         let found = match (&self.likely_candidates, unknown_words.is_empty()) {
             (Some(likely), true) => Cow::Borrowed(likely),
-            (None, true) => return Ok(Vec::new()),
-            (likely, false) => {
+            (None, true) if !self.words.iter().any(TypedWord::has_inflections) => {
+                return Ok(Vec::new());
+            }
+            (likely, _) => {
                 let terms = match likely {
                     Some(likely) => likely.stored_terms.clone(),
                     None => stored_terms(&self.vocabulary, unknown_words).await?,
@@ -306,6 +327,30 @@ impl<'a> Lookup<'a> {
             }
         };
         Ok(present.map(variant).collect())
+    }
+
+    /// The variants of the long numbers that no document has as typed.
+    async fn groupings(
+        &self,
+        source: &Source,
+        known_words: &BTreeSet<&str>,
+    ) -> Result<Vec<Variant>> {
+        let mut unknown_codes = Vec::new();
+        for word in &self.words {
+            if !known_words.contains(word.text.as_str()) {
+                unknown_codes.extend(Code::new(&word.text).map(|code| (word, code)));
+            }
+        }
+        let mut variants = Vec::new();
+        for (word, code) in unknown_codes.into_iter().take(CODES_MAX) {
+            let phrases = codes::phrases(source, self.attribute, code).await?;
+            variants.extend(phrases.into_iter().map(|terms| Variant {
+                word: word.clone(),
+                terms,
+                weight: 1.0,
+            }));
+        }
+        Ok(variants)
     }
 
     /// Whether a visible document has the prefix of a query, if it has one.

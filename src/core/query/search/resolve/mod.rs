@@ -147,7 +147,7 @@ pub(super) fn resolve(
         is_by_meaning: false,
         words: resolver.words,
         typed_words: resolver.typed_words,
-        tiers: tiers(&plain_words, requested_fields),
+        tiers: tiers(&plain_words, requested_fields, spellings),
         plain_words,
         interpretation,
     })
@@ -284,11 +284,14 @@ impl Resolver<'_> {
                 .filter(|_| clause.is_ranked());
             let clause = clause.boosted(weight.copied().unwrap_or(1.0));
             if context.is_root && occur != Occur::MustNot && clause.is_ranked() && !is_dispensable {
+                let is_common = self.spellings.is_catalogue
+                    && word.is_some_and(|word| !word.is_prefix && self.is_common(word.text));
                 match (word, &mut self.plain_words) {
                     (Some(word), Some(words)) => words.push(PlainWord {
                         text: word.text.to_owned(),
                         clause: clause.clone(),
                         n_stop_words: std::mem::take(&mut n_stop_words),
+                        is_common,
                     }),
                     _ => self.plain_words = None,
                 }

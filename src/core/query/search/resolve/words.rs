@@ -261,7 +261,7 @@ impl Resolver<'_> {
     }
 
     /// Whether a word is a stop word in a default attribute that has stems.
-    fn is_common(&self, word: &str) -> bool {
+    pub(super) fn is_common(&self, word: &str) -> bool {
         let mut analyses = self
             .fields
             .iter()
