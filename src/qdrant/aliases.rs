@@ -1,10 +1,13 @@
 //! The names of collections, and their aliases.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures::{StreamExt, stream};
 use serde_json::{Value, json};
 
+use super::collection::SETTINGS;
 use super::field::Field;
+use super::name::{collection_name, namespace_of};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::NamespaceName;
 use elacsym_api::tenancy::AliasChange;
@@ -14,11 +17,33 @@ use elacsym_api::{Caller, Tenant};
 /// Changes of one request. A new alias takes two seconds.
 const ACTIONS_MAX: usize = 100;
 
-/// All namespaces that the caller may read, since only opening each would tell the collections among them.
+/// Namespaces up to which each is opened to tell whether it is a collection. Of more, all are listed.
+const OPENED_NAMESPACES_MAX: usize = 2_000;
+const CONCURRENT_OPENS: usize = 32;
+
+/// Leaves out the namespaces that another API has created.
+async fn collections_among(caller: &Caller, names: Vec<NamespaceName>) -> Vec<NamespaceName> {
+    if names.len() > OPENED_NAMESPACES_MAX {
+        return names;
+    }
+    let if_collection = |name: NamespaceName| async move {
+        // A collection that cannot be opened must not vanish from a list.
+        let is_collection = caller.has_annotation(&name, SETTINGS).await.unwrap_or(true);
+        is_collection.then_some(name)
+    };
+    let names = stream::iter(names)
+        .map(if_collection)
+        .buffered(CONCURRENT_OPENS);
+    let names: Vec<Option<NamespaceName>> = names.collect().await;
+    names.into_iter().flatten().collect()
+}
+
 pub(super) async fn list_collections(caller: &Caller) -> Result<Value> {
-    let names = caller.all_namespaces(usize::MAX).await?;
-    let collections = names.iter().map(|name| json!({"name": name}));
-    Ok(json!({"collections": Value::from_iter(collections)}))
+    let names = collections_among(caller, caller.all_namespaces(usize::MAX).await?).await;
+    let entries = names
+        .iter()
+        .map(|name| json!({"name": collection_name(name.as_str())}));
+    Ok(json!({"collections": Value::from_iter(entries)}))
 }
 
 /// The collection of each alias.
@@ -37,12 +62,22 @@ async fn all(caller: &Caller) -> Result<BTreeMap<String, String>> {
 }
 
 pub(super) async fn list(caller: &Caller, collection: Option<&NamespaceName>) -> Result<Value> {
-    let aliases = all(caller)
-        .await?
+    let stored = all(caller).await?;
+    let targets = match collection {
+        Some(name) => vec![name.clone()],
+        None => {
+            let targets = stored
+                .values()
+                .filter_map(|target| NamespaceName::parse(target).ok());
+            collections_among(caller, Vec::from_iter(BTreeSet::from_iter(targets))).await
+        }
+    };
+    let targets = BTreeSet::from_iter(targets.iter().map(NamespaceName::as_str));
+    let aliases = stored
         .into_iter()
-        .filter(|(_, target)| collection.is_none_or(|name| name.as_str() == target));
+        .filter(|(_, target)| targets.contains(target.as_str()));
     let aliases =
-        aliases.map(|(alias, target)| json!({"alias_name": alias, "collection_name": target}));
+        aliases.map(|(alias, target)| json!({"alias_name": collection_name(&alias), "collection_name": collection_name(&target)}));
     Ok(json!({"aliases": Value::from_iter(aliases)}))
 }
 
@@ -56,7 +91,7 @@ pub(super) async fn change(caller: &Caller, request: &Field<'_>) -> Result<Value
     let mut targets: BTreeMap<NamespaceName, Option<NamespaceName>> = BTreeMap::new();
     for action in actions.items()? {
         let (kind, operands) = action.one_of(&["create_alias", "delete_alias", "rename_alias"])?;
-        let name = |field: &str| NamespaceName::parse(operands.required(field)?.text()?);
+        let name = |field: &str| namespace_of(operands.required(field)?.text()?);
         match kind {
             "create_alias" => targets.insert(name("alias_name")?, Some(name("collection_name")?)),
             "delete_alias" => targets.insert(name("alias_name")?, None),
@@ -72,7 +107,10 @@ pub(super) async fn change(caller: &Caller, request: &Field<'_>) -> Result<Value
                     Error::new(
                         ErrorKind::NotFound,
                         Code::AliasNotFound,
-                        format!("Alias {old_name} does not exist!"),
+                        format!(
+                            "Alias {} does not exist!",
+                            collection_name(old_name.as_str())
+                        ),
                     )
                 };
                 targets.insert(name("new_alias_name")?, Some(target.ok_or_else(missing)?))

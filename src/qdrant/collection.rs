@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::field::Field;
 use super::filter;
 use super::memory::{ReplyMemory, SharedMemory};
+use super::name::{collection_name, namespace_of};
 use super::point::{PointId, has_id};
 use super::selection::find_space;
 use super::vector::Space;
@@ -55,7 +56,10 @@ pub(super) fn not_found(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::NotFound,
         Code::NamespaceNotFound,
-        format!("Collection `{name}` doesn't exist!"),
+        format!(
+            "Collection `{}` doesn't exist!",
+            collection_name(name.as_str())
+        ),
     )
 }
 
@@ -112,7 +116,7 @@ impl Collection {
 
     /// Opens another collection that a request names, if the caller may read it.
     pub(super) async fn open_other(&self, name: &Field<'_>) -> Result<Self> {
-        let name = NamespaceName::parse(name.text()?)?;
+        let name = namespace_of(name.text()?)?;
         let other = Self::find(
             &self
                 .tenant
@@ -125,7 +129,7 @@ impl Collection {
             Error::new(
                 ErrorKind::NotFound,
                 Code::NamespaceNotFound,
-                format!("Collection {name} not found"),
+                format!("Collection {} not found", collection_name(name.as_str())),
             )
         })
     }

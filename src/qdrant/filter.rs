@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, RangeInclusive};
 
 use serde_json::Value;
+use uuid::Uuid;
 
 use super::collection::PAYLOAD;
 use super::field::{Field, unsupported};
 use super::point::{PointId, has_id};
-use super::text::TextIndex;
+use super::text::words_test;
 use super::vector::Space;
 use crate::error::cancellation::checkpoint;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::rows::json::{microseconds, to_raw};
 use crate::types::document::RawValue;
-use crate::types::filter::{Filter, JsonTest, TokenOp};
+use crate::types::filter::{Filter, JsonTest, TokenOp, WordRules};
 use crate::types::geo::{GeoPoint, Region};
 use crate::types::json::{JsonPath, Step, between};
 use crate::types::{limits, order_bits};
@@ -54,10 +55,39 @@ const REPEATED_BYTES_MAX: usize = 16 << 20;
 #[derive(Debug, Clone)]
 pub(super) struct Context {
     pub(super) spaces: Vec<Space>,
-    /// The paths with a payload index.
-    pub(super) indexed_paths: Vec<String>,
     /// By the text of their paths.
-    pub(super) text_indexes: BTreeMap<String, TextIndex>,
+    pub(super) indexes: BTreeMap<String, PayloadIndex>,
+}
+
+/// The type of a payload index, as far as it decides what matches.
+#[derive(Debug, Clone)]
+pub(super) enum PayloadIndex {
+    Text(Box<WordRules>),
+    Uuid,
+    Integer,
+    Other,
+}
+
+/// The stored values that an operand of `match` stands for under an index.
+fn equal_values(operand: &Value, index: Option<&PayloadIndex>) -> Vec<RawValue> {
+    let mut values = vec![to_raw(operand)];
+    match (index, operand) {
+        (Some(PayloadIndex::Uuid), Value::String(text)) => {
+            let forms = Uuid::try_parse(text)
+                .into_iter()
+                .flat_map(|uuid| [uuid.hyphenated().to_string(), uuid.simple().to_string()]);
+            let spellings = forms.flat_map(|form| [form.to_uppercase(), form]);
+            let others = spellings.filter(|spelling| spelling != text);
+            values.extend(others.map(|spelling| to_raw(&spelling.into())));
+        }
+        (Some(PayloadIndex::Integer), Value::Number(number)) => {
+            let is_exact = |integer: &i64| *integer as f64 as i128 == i128::from(*integer);
+            let exact = number.as_i64().filter(is_exact);
+            values.extend(exact.map(|integer| RawValue::Float(integer as f64)));
+        }
+        _ => {}
+    }
+    values
 }
 
 /// The filter that matches every point.
@@ -333,19 +363,19 @@ impl<'a> Parser<'a> {
             "value", "any", "except", "text", "text_any", "phrase", "prefix",
         ])?;
         field.allow_only(&[name])?;
+        let indexes = &self.context.indexes;
+        let index = indexes.get(&self.outer_path.join(path).to_string());
         let words = |op| {
-            let index = self
-                .context
-                .text_indexes
-                .get(&self.outer_path.join(path).to_string());
-            index
-                .unwrap_or(&TextIndex::default())
-                .test(op, operand.text()?)
+            let rules = match index {
+                Some(PayloadIndex::Text(rules)) => WordRules::clone(rules),
+                _ => WordRules::default(),
+            };
+            words_test(op, operand.text()?, rules)
         };
         match name {
             "value" => match to_raw(operand.value) {
-                value @ (RawValue::String(_) | RawValue::Int(_) | RawValue::Bool(_)) => {
-                    Ok(JsonTest::OneOf(vec![value]))
+                RawValue::String(_) | RawValue::Int(_) | RawValue::Bool(_) => {
+                    Ok(JsonTest::OneOf(equal_values(operand.value, index)))
                 }
                 _ => {
                     Err(operand.expected("a string, an integer or a bool; use `range` for a float"))
@@ -357,7 +387,9 @@ impl<'a> Parser<'a> {
                 if !items.iter().all(Value::is_string) && !items.iter().all(Value::is_i64) {
                     return Err(operand.invalid("expected only strings or only integers"));
                 }
-                let values = items.iter().map(to_raw).collect();
+                let values =
+                    Vec::from_iter(items.iter().flat_map(|item| equal_values(item, index)));
+                self.count(values.len() - items.len())?;
                 Ok(if name == "any" {
                     JsonTest::OneOf(values)
                 } else {

@@ -9,10 +9,12 @@
 )]
 
 mod aliases;
+mod bm25;
 mod collection;
 mod field;
 mod filter;
 mod memory;
+mod name;
 mod operation;
 mod point;
 mod query;
@@ -25,6 +27,7 @@ mod vector;
 
 use elacsym_engine::{error, rows, runtime, types};
 
+pub use name::namespace_of;
 pub use operation::{Operation, Request, describe_error, version};
 pub use query::{Form, Matrix, Reply};
 pub use updates::UpdateKind;

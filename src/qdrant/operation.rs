@@ -20,7 +20,7 @@ use elacsym_api::wire::json::reader::{parse_object, parse_object_of_records};
 use elacsym_api::{Action, Caller, Tenant};
 
 /// The release of Qdrant whose interface is served. Clients warn if theirs is more than one minor version away.
-const INTERFACE_VERSION: &str = "1.19.0";
+const INTERFACE_VERSION: &str = "1.20.0";
 
 /// Attempts of a read whose state is collected, as many as a query of the engine has.
 const READ_ATTEMPTS_MAX: usize = 3;

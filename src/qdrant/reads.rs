@@ -45,6 +45,12 @@ impl Key {
     }
 }
 
+/// A float without a fraction as the integer that an `integer` index takes it for.
+fn whole_float(value: &Value) -> Option<i64> {
+    let float = value.as_f64().filter(|_| value.is_f64())?;
+    (float as i64 as f64 == float).then_some(float as i64)
+}
+
 /// The number of points with each value at a path.
 struct Facet {
     path: JsonPath,
@@ -56,7 +62,11 @@ struct Facet {
 
 impl Facet {
     fn key_of(&self, value: &Value) -> Option<Key> {
-        match (self.index_type.as_deref(), Key::of(value)?) {
+        let index_type = self.index_type.as_deref();
+        if let (Some("integer"), Some(integer)) = (index_type, whole_float(value)) {
+            return Some(Key::Integer(integer.into()));
+        }
+        match (index_type, Key::of(value)?) {
             (Some("uuid"), Key::Text(text)) => uuid::Uuid::parse_str(&text)
                 .ok()
                 .map(|id| Key::Text(id.to_string())),

@@ -4,8 +4,9 @@ use serde_json::{Map, Value, json};
 
 use super::collection::{Collection, PAYLOAD, SETTINGS};
 use super::field::{Field, unsupported};
-use super::filter::Context;
-use super::text::TextIndex;
+use super::filter::{Context, PayloadIndex};
+use super::name::collection_name;
+use super::text::parse_word_rules;
 use super::updates::completed;
 use super::vector::{DISTANCES, Shape, Space, attribute_of};
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -252,7 +253,10 @@ pub(super) async fn create(tenant: &Tenant, request: &Field<'_>) -> Result<Value
         Err(error) if error.code() == Code::NamespaceExists => Err(Error::new(
             ErrorKind::Conflict,
             error.code(),
-            format!("Collection `{}` already exists!", tenant.name()),
+            format!(
+                "Collection `{}` already exists!",
+                collection_name(tenant.name().as_str())
+            ),
         )),
         outcome => outcome.map(|_| true.into()),
     }
@@ -280,31 +284,23 @@ impl Collection {
     }
 
     pub(super) fn filter_context(&self) -> Context {
-        let text_index = |(name, params): (&String, &String)| {
+        let index = |(name, params): (&String, &String)| {
             let path = JsonPath::parse(name.strip_prefix(INDEX_PREFIX)?).ok()?;
             let params: Value = serde_json::from_str(params).ok()?;
-            let index =
-                (params["type"] == "text").then(|| TextIndex::parse(&Field::root(&params)))?;
-            Some((path.to_string(), index.ok()?))
-        };
-        let indexed_path = |name: &String| {
-            let path = JsonPath::parse(name.strip_prefix(INDEX_PREFIX)?).ok()?;
-            Some(path.to_string())
+            let index = match params.as_str().or(params["type"].as_str())? {
+                "text" => {
+                    let rules = parse_word_rules(&Field::root(&params), None).ok()?;
+                    PayloadIndex::Text(Box::new(rules))
+                }
+                "uuid" => PayloadIndex::Uuid,
+                "integer" => PayloadIndex::Integer,
+                _ => PayloadIndex::Other,
+            };
+            Some((path.to_string(), index))
         };
         Context {
             spaces: self.spaces.clone(),
-            indexed_paths: self
-                .schema
-                .annotations
-                .keys()
-                .filter_map(indexed_path)
-                .collect(),
-            text_indexes: self
-                .schema
-                .annotations
-                .iter()
-                .filter_map(text_index)
-                .collect(),
+            indexes: self.schema.annotations.iter().filter_map(index).collect(),
         }
     }
 
@@ -478,7 +474,7 @@ impl Collection {
             return Err(kind.expected(&format!("one of `{}`", INDEX_TYPES.join("`, `"))));
         }
         if kind.value == "text" {
-            TextIndex::parse(&params)?;
+            parse_word_rules(&params, None)?;
         }
         if params.value["lookup"] == false && params.value["range"] == false {
             return Err(params.out_of_range(

@@ -19,6 +19,7 @@ use crate::types::document::{Document, RawAttributes, RawValue};
 use crate::types::filter::Filter;
 use crate::types::json::{JsonEdit, JsonPath};
 use crate::types::write::{DeleteByFilter, DocumentChanges, PatchByFilter};
+use elacsym_engine::text::TextUse;
 
 /// A kind of change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -295,7 +296,7 @@ impl Parser {
     }
 
     fn vector(&self, name: &str, field: &Field<'_>) -> Result<(Arc<str>, RawValue)> {
-        let vector = Vector::parse(field)?;
+        let vector = Vector::parse(field, TextUse::Stored)?;
         let space = find_space(&self.context.spaces, name)?;
         let mut vector = space.admit(vector)?;
         if self.byte_spaces.contains(name) {

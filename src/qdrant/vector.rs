@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::field::{Field, unsupported};
+use super::bm25;
+use super::field::Field;
 use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::rows::raw;
@@ -12,6 +13,7 @@ use crate::types::document::RawValue;
 use crate::types::{
     AttributeSchema, AttributeType, DistanceMetric, NamespaceSchema, Value as Stored,
 };
+use elacsym_engine::text::TextUse;
 
 /// The attribute of the vector without a name, and the start of those of the others.
 const UNNAMED_ATTRIBUTE: &str = "vector";
@@ -89,7 +91,8 @@ fn dense(field: &Field<'_>) -> Result<Vec<f32>> {
 }
 
 impl Vector {
-    pub(super) fn parse(field: &Field<'_>) -> Result<Self> {
+    /// `text_use` decides the weights of a text in place of a vector.
+    pub(super) fn parse(field: &Field<'_>, text_use: TextUse) -> Result<Self> {
         match field.value {
             Value::Array(items) if items.first().is_some_and(Value::is_array) => {
                 let vectors = field.list(dense)?;
@@ -101,9 +104,9 @@ impl Vector {
                 }
                 Ok(Self::Multi(vectors))
             }
-            Value::Object(_) if field.get("model").is_some() => Err(unsupported(
-                "a text or an image in place of a vector: embed it in the client",
-            )),
+            Value::Object(_) if field.get("model").is_some() => {
+                bm25::embed(field, text_use).map(Self::Sparse)
+            }
             Value::Object(_) => {
                 let (indices, values) = (field.required("indices")?, field.required("values")?);
                 let index = |item: &Value| u32::try_from(item.as_u64()?).ok();

@@ -15,7 +15,7 @@ class Node(Server):
         self.port = self.find_port("Qdrant's REST")
         self.grpc_port = self.find_port("Qdrant's gRPC")
 
-    def client(self, is_grpc, key=None):
+    def client(self, is_grpc, key=None, **options):
         return QdrantClient(
             "127.0.0.1",
             port=self.port,
@@ -25,6 +25,7 @@ class Node(Server):
             api_key=key,
             timeout=60,
             check_compatibility=False,
+            **options,
         )
 
     def send(self, method, path, body=None, **headers):

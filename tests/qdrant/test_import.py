@@ -139,7 +139,7 @@ def test_refusals_name_their_cause_and_copy_nothing(processes, server, source):
     server.call("PUT", "", {"vectors": {"dense": {"size": 2, "distance": "Dot"}}})
     assert "2 Dot" in refusal()
     server.call("DELETE", "")
-    source.indexes["body"] = {"data_type": "text", "params": {"type": "text", "ascii_folding": True}}
+    source.indexes["body"] = {"data_type": "text", "params": {"type": "text", "stopwords": "hinglish"}}
     assert "--on-error skip" in refusal()
     assert "left out" in processes.run(
         [BINARY, "import", "books", source.url, "--url", server.url, "--on-error=skip"], KEY

@@ -226,10 +226,13 @@ def test_random_requests_equal_qdrants_engine(processes):
         {"tokenizer": "prefix", "min_token_len": 2, "max_token_len": 4},
         {"tokenizer": "word", "stopwords": {"custom": ["The", "a"]}},
         {"tokenizer": "whitespace", "stopwords": "english"},
+        {"tokenizer": "word", "ascii_folding": True},
+        {"tokenizer": "word", "stemmer": {"type": "snowball", "language": "english"}, "stopwords": "english"},
     ],
 )
 def test_text_is_matched_by_the_options_of_its_index(processes, options):
     pair, words = Pair(processes), ["a", "the", "The", "red", "Redder", "reddest", "re", "red-fox", "fox", "été"]
+    words += ["ete", "foxes", "Straße", "strasse", "œuvre", "oeuvre"]
     pair.server.call("PUT", "/index", {"field_name": "text", "field_schema": {"type": "text"} | options})
     theirs = options | {"tokenizer": getattr(edge.TokenizerType, options["tokenizer"].title()), "phrase_matching": True}
     if options.get("stopwords") == "english":
@@ -237,8 +240,11 @@ def test_text_is_matched_by_the_options_of_its_index(processes, options):
         words += ["it's", "we're"]
     elif "stopwords" in options:
         theirs["stopwords"] = edge.StopwordsSet(custom=set(options["stopwords"]["custom"]))
+    if "stemmer" in options:
+        theirs["stemmer"] = edge.SnowballParams(edge.SnowballLanguage.English)
     pair.shard.update(edge.UpdateOperation.create_field_index("text", edge.TextIndexParams(**theirs)))
-    payloads = [{"text": " ".join(pair.draws.choices(words, k=3))} for _ in range(50)]
+    payloads = [{"text": " ".join(pair.draws.choices(words, k=3))} for _ in range(30)]
+    payloads += [{"text": [" ".join(pair.draws.choices(words, k=2)) for _ in range(2)]} for _ in range(20)]
     pair.server.call("PUT", "/points", {"batch": {"ids": [*range(50)], "vectors": {}, "payloads": payloads}})
     pair.shard.update(edge.UpdateOperation.upsert_points([edge.Point(id, {}, p) for id, p in enumerate(payloads)]))
     kinds = [("text", edge.MatchText), ("text_any", edge.MatchTextAny), ("phrase", edge.MatchPhrase)]
@@ -247,6 +253,56 @@ def test_text_is_matched_by_the_options_of_its_index(processes, options):
         text = " ".join(pair.draws.choices(words, k=pair.draws.randint(1, 2)))
         condition = edge.FieldCondition("text", match=build(text))
         pair.compare_ids({"must": {"key": "text", "match": {name: text}}}, edge.Filter(must=[condition]))
+    pair.shard.close()
+
+
+def store_indexed(pair, kind, values):
+    pair.server.call("PUT", "/index", {"field_name": "key", "field_schema": kind})
+    pair.shard.update(edge.UpdateOperation.create_field_index("key", getattr(edge.PayloadSchemaType, kind.title())))
+    payloads = [{"key": value} for value in values]
+    pair.server.call("PUT", "/points", {"batch": {"ids": [*range(len(values))], "vectors": {}, "payloads": payloads}})
+    pair.shard.update(edge.UpdateOperation.upsert_points([edge.Point(id, {}, p) for id, p in enumerate(payloads)]))
+
+
+UUID = uuid.UUID(int=0xABCDEF << 100)
+
+
+@pytest.mark.parametrize(
+    ("kind", "values", "wanted"),
+    [
+        ("uuid", [str(UUID), str(UUID).upper(), [str(UUID).upper()], "x", 1], [str(UUID), str(UUID).upper()]),
+        ("integer", [2021, 2021.0, [2021.0, 3], 2021.5, "2021"], [2021, 3]),
+    ],
+)
+def test_type_of_an_index_decides_what_matches(processes, kind, values, wanted):
+    pair = Pair(processes)
+    store_indexed(pair, kind, values)
+    for step in range(2):
+        for value in wanted:
+            for ours, theirs in [
+                ({"value": value}, edge.MatchValue(value)),
+                ({"any": [value]}, edge.MatchAny([value])),
+            ]:
+                condition = edge.FieldCondition("key", match=theirs)
+                pair.compare_ids({"must": {"key": "key", "match": ours}}, edge.Filter(must=[condition]))
+        most_frequent = pair.server.call("POST", "/facet", {"key": "key", "limit": 1})["hits"]
+        assert most_frequent == [{"value": wanted[0], "count": 3}]
+        pair.disturb(step)
+    pair.shard.close()
+
+
+@pytest.mark.parametrize("first", [1_790_000_000_000_000_000, -(2**63), 2**63 - 6])
+def test_large_integers_are_ordered_exactly(processes, first):
+    pair = Pair(processes)
+    store_indexed(pair, "integer", [first + number for number in [2, 0, 5, 1, 4, 3]])
+    for step in range(2):
+        for direction, expected in [("desc", [2, 4]), ("asc", [1, 3])]:
+            order = {"key": "key", "direction": direction}
+            found = pair.server.call("POST", "/points/scroll", {"order_by": order, "limit": 2})["points"]
+            assert [point["id"] for point in found] == expected
+            found = pair.server.call("POST", "/points/query", {"query": {"order_by": order}, "limit": 2})["points"]
+            assert [point["id"] for point in found] == expected
+        pair.disturb(step)
     pair.shard.close()
 
 

@@ -146,7 +146,7 @@ impl Caller {
         )))
     }
 
-    fn may_read(&self, name: &NamespaceName) -> bool {
+    pub(super) fn may_read(&self, name: &NamespaceName) -> bool {
         self.principal().has(Action::Read.role(), name)
     }
 }

@@ -151,6 +151,19 @@ impl Caller {
         .boxed()
     }
 
+    /// Whether a namespace that the caller may read has an annotation. Serves a listing, so it counts against no quota.
+    pub fn has_annotation<'a>(
+        &'a self,
+        name: &'a NamespaceName,
+        annotation: &'a str,
+    ) -> Call<'a, bool> {
+        async move {
+            let engine = self.service().engine();
+            Ok(self.may_read(name) && engine.has_annotation(name, annotation).await?)
+        }
+        .boxed()
+    }
+
     /// Reads and decompresses a body that concerns no namespace yet.
     ///
     /// Errors: `TooLarge` before or after decompression; `InvalidRequest` for invalid gzip or a truncated body; `Unavailable` for a

@@ -153,6 +153,8 @@ fn cases() -> Vec<Case> {
             run: |caller| async move { caller.list_namespaces(&parse_list(&[])?).await.map(debug) }.boxed() },
         Case { method: "all_namespaces", level: Level::Stranger, blocked_by: BlockedBy::Nothing,
             run: |caller| async move { caller.all_namespaces(10).await.map(debug) }.boxed() },
+        Case { method: "has_annotation", level: Level::Stranger, blocked_by: BlockedBy::Nothing,
+            run: |caller| async move { caller.has_annotation(&name("acme"), "note").await.map(debug) }.boxed() },
         Case { method: "operation", level: Level::Reader, blocked_by: BlockedBy::Suspension,
             run: |caller| async move { caller.admit(name("acme"), Action::Read)?.operation("0").map(debug) }.boxed() },
         Case { method: "follow", level: Level::Restricted, blocked_by: BlockedBy::Suspension,

@@ -12,6 +12,7 @@ mod derived;
 mod folding;
 mod grams;
 mod highlight;
+mod json_words;
 mod pieces;
 mod query;
 mod simplified;
@@ -27,5 +28,6 @@ pub use folding::{accented_forms, has_other_spelling, push_folded};
 pub use highlight::{
     Fragment, FragmentBy, FragmentOffsets, HighlightOptions, HighlightTerms, OffsetUnit, highlight,
 };
+pub use json_words::{TextUse, json_words};
 pub use query::{TextQueryError, analyze_query, parse};
 pub use stopwords::{is_stop_word, listed_stop_words};

@@ -250,6 +250,23 @@ impl Engine {
         Ok(self.read_view(name).await?.0)
     }
 
+    /// Whether a namespace has an annotation that is never removed. Costs no request if an open namespace is known to have it.
+    ///
+    /// Errors: `Unavailable`. Cancel safe.
+    #[boxed]
+    pub async fn has_annotation(&self, name: &NamespaceName, annotation: &str) -> Result<bool> {
+        let Some(namespace) = self.catalog.find(name).await? else {
+            return Ok(false);
+        };
+        if namespace.view().schema.annotations.contains_key(annotation) {
+            return Ok(true);
+        }
+        match self.describe(name).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            outcome => Ok(outcome?.schema.annotations.contains_key(annotation)),
+        }
+    }
+
     /// Like [`Self::describe`], and holds the state for [`Self::query_at`].
     #[boxed]
     pub async fn read_view(&self, name: &NamespaceName) -> Result<(Description, ReadView)> {

@@ -127,7 +127,7 @@ impl Parser<'_> {
             self.reads_payload = true;
             return Ok(Expression::Payload {
                 name: name.to_owned(),
-                skips_null: self.context.indexed_paths.contains(&path.to_string()),
+                skips_null: self.context.indexes.contains_key(&path.to_string()),
                 path,
                 measure,
                 default: measure.of(&self.defaults[name]),

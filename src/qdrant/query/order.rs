@@ -28,6 +28,18 @@ pub(crate) struct OrderBy {
     times: Option<RangeInclusive<u64>>,
     has_floats: bool,
     has_start: bool,
+    /// A `start_from` that its float does not tell from its neighbours.
+    large_start: Option<i128>,
+}
+
+/// An integer from 2^53 on, which the engine cannot tell from its neighbours.
+fn large_integer(value: &Value) -> Option<i128> {
+    let integer = value.as_number()?.as_i128()?;
+    (integer.unsigned_abs() >= 1 << f64::MANTISSA_DIGITS).then_some(integer)
+}
+
+fn float_bits(value: &Value) -> u64 {
+    order_bits::of_float(value.as_f64().unwrap_or_default())
 }
 
 impl OrderBy {
@@ -84,6 +96,7 @@ impl OrderBy {
             },
             has_floats: index_type.as_deref() == Some("float"),
             has_start: start.is_some(),
+            large_start: start.and_then(|start| large_integer(start.value)),
         })
     }
 
@@ -97,10 +110,47 @@ impl OrderBy {
         repeats_points: bool,
     ) -> Result<Vec<Hit>> {
         attributes.push(PAYLOAD.to_owned());
+        let hits = self
+            .hits_by_floats(
+                collection,
+                filter.clone(),
+                limit,
+                &attributes,
+                repeats_points,
+            )
+            .await?;
+        let last_value = hits.last().and_then(|hit| hit.order_value.as_ref());
+        let Some(last_value) = last_value.filter(|value| large_integer(value).is_some()) else {
+            return Ok(hits);
+        };
+        // The engine may have cut the list among the integers that have one float.
+        let bits = float_bits(last_value);
+        let is_tied = at(&self.path, JsonTest::Numbers(bits..=bits));
+        let mut rows = collection
+            .first_rows(Filter::both(filter, Some(is_tied)), usize::MAX, &attributes)
+            .await?;
+        rows.extend(hits.into_iter().map(|hit| hit.row));
+        let order = self.clone();
+        let exact_hits = move || {
+            rows.sort_by(|first, second| first.id.cmp(&second.id));
+            rows.dedup_by(|first, second| first.id == second.id);
+            Ok(order.hits(&rows, limit, repeats_points).0)
+        };
+        collection.compute(exact_hits).await
+    }
+
+    async fn hits_by_floats(
+        &self,
+        collection: &Collection,
+        filter: Option<Filter>,
+        limit: usize,
+        attributes: &[String],
+        repeats_points: bool,
+    ) -> Result<Vec<Hit>> {
         // A filter for a kind of value visits every distinct value, and as a rule all points have the same kind.
         if !self.has_start {
             let rows = self
-                .first_rows(collection, filter.clone(), limit, &attributes)
+                .first_rows(collection, filter.clone(), limit, attributes)
                 .await?;
             let order = self.clone();
             let hits = move || {
@@ -118,12 +168,16 @@ impl OrderBy {
         let (mut inside, mut before) = (Vec::new(), Vec::new());
         for (range, test) in kinds {
             inside.extend(range.clone().map(|range| at(&self.path, test(range))));
+            // Some of the integers with the float of a large start lie before the start.
+            let edge = if self.large_start.is_some() {
+                Bound::Included
+            } else {
+                Bound::Excluded
+            };
             let outside = match range {
                 None => 0..=u64::MAX,
-                Some(range) if self.key.descending => {
-                    between(&[Bound::Excluded(*range.end())], &[])
-                }
-                Some(range) => between(&[], &[Bound::Excluded(*range.start())]),
+                Some(range) if self.key.descending => between(&[edge(*range.end())], &[]),
+                Some(range) => between(&[], &[edge(*range.start())]),
             };
             before.push(at(&self.path, test(outside)));
         }
@@ -136,12 +190,12 @@ impl OrderBy {
             .first_rows(
                 Filter::both(filter.clone(), Some(has_other.clone())),
                 usize::MAX,
-                &attributes,
+                attributes,
             )
             .await?;
         let filter = Filter::both(filter, Some(not(has_other)));
         rows.extend(
-            self.first_rows(collection, filter, limit, &attributes)
+            self.first_rows(collection, filter, limit, attributes)
                 .await?,
         );
         let order = self.clone();
@@ -184,9 +238,25 @@ impl OrderBy {
         (places.into_iter().take(limit).map(hit).collect(), is_exact)
     }
 
-    fn rank(&self, value: &Value) -> u64 {
-        let bits = order_bits::of_float(value.as_f64().unwrap_or_default());
-        if self.key.descending { !bits } else { bits }
+    fn rank(&self, value: &Value) -> (u64, i128) {
+        let bits = float_bits(value);
+        let integer = large_integer(value).unwrap_or_default();
+        if self.key.descending {
+            (!bits, -integer)
+        } else {
+            (bits, integer)
+        }
+    }
+
+    fn precedes_large_start(&self, value: &Value) -> bool {
+        let both = large_integer(value).zip(self.large_start);
+        both.is_some_and(|(integer, start)| {
+            if self.key.descending {
+                integer > start
+            } else {
+                integer < start
+            }
+        })
     }
 
     /// The values of a point that count. A time is given in microseconds.
@@ -199,6 +269,7 @@ impl OrderBy {
                         .is_some_and(|range| range.contains(&order_bits::of_int(*time)))
                 })
                 .map(Value::from),
+            _ if self.precedes_large_start(value) => None,
             _ => {
                 let number = value.as_f64().filter(|number| {
                     self.numbers

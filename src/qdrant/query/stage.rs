@@ -16,6 +16,7 @@ use crate::reads::DEFAULT_LIMIT;
 use crate::types::filter::Filter;
 use crate::types::limits;
 use crate::vector::{Space, Vector, attribute_of};
+use elacsym_engine::text::TextUse;
 
 /// Stages of one search.
 const STAGES_MAX: usize = 64;
@@ -299,7 +300,7 @@ impl Parser<'_> {
                 None if input.value.as_array().is_some_and(Vec::is_empty) => {
                     return Err(input.expected("at least one number"));
                 }
-                None => Vector::parse(input)?,
+                None => Vector::parse(input, TextUse::Query)?,
                 Some(id) => {
                     let value = points
                         .get(&id)

@@ -10,6 +10,7 @@ use axum::{Json, Router};
 use elacsym_api::{Action, Caller, Payload, Service, Tenant};
 use elacsym_qdrant::{self as qdrant, Form, Matrix, Operation, Reply as Results, UpdateKind};
 use serde_json::{Value, json};
+use tower::ServiceExt as _;
 
 use super::authorize::{ANONYMOUS_BYTES_MAX, describe_rate, refuse};
 use super::body::json_bytes;
@@ -19,7 +20,6 @@ use super::observe::{NO_ROUTE, Observation, RouteKind};
 use super::permission::Permission;
 use super::{AppState, browser, compression};
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::types::NamespaceName;
 
 /// The reply names Qdrant where clients demand that, so this header tells what is really there.
 const SERVER: &str = concat!("elacsym/", env!("CARGO_PKG_VERSION"));
@@ -116,7 +116,25 @@ pub fn router(service: Service) -> Router {
     if !state.settings().allowed_origins.is_empty() {
         router = router.layer(from_fn_with_state(state.clone(), browser::share_response));
     }
-    router.with_state(state)
+    // A layer of a router runs after its routing, so an outer router mends the path.
+    let routes: Router = router.with_state(state);
+    Router::new().fallback_service(routes.map_request(drop_extra_slashes))
+}
+
+/// Qdrant ignores doubled and final slashes, which come from an address that ends in a slash.
+fn drop_extra_slashes(mut request: Request) -> Request {
+    let path = request.uri().path();
+    if path.contains("//") || path.ends_with('/') {
+        let segments = Vec::from_iter(path.split('/').filter(|segment| !segment.is_empty()));
+        let query = request.uri().query().map(|query| format!("?{query}"));
+        let target = format!("/{}{}", segments.join("/"), query.unwrap_or_default());
+        let mut parts = request.uri().clone().into_parts();
+        parts.path_and_query = target.parse().ok();
+        if let Ok(uri) = Uri::from_parts(parts) {
+            *request.uri_mut() = uri;
+        }
+    }
+    request
 }
 
 /// The permission and the kind of a call, for its log and its time limit.
@@ -280,7 +298,7 @@ impl Exchange<'_> {
                         .find(|(name, _)| *name == wanted)
                         .map_or("", |(_, value)| value)
                 };
-                let name = NamespaceName::parse(find("ns"))
+                let name = qdrant::namespace_of(find("ns"))
                     .map_err(|error| Error::malformed(error.message()))?;
                 self.observation.namespace.set(name.as_str());
                 Ok((

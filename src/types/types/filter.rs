@@ -5,6 +5,7 @@ use std::ops::{Bound, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
+use super::Language;
 use super::document::RawValue;
 use super::geo::Region;
 use super::json::JsonPath;
@@ -209,6 +210,18 @@ pub struct WordRules {
     pub stop_words: BTreeSet<String>,
     /// Whether numbers count as texts, and so does every value within an object or a list.
     pub looks_inside: bool,
+    /// Whether letters with accents count as their ASCII spellings.
+    #[serde(default)]
+    pub folds_to_ascii: bool,
+    /// The language whose stems stand for the words.
+    #[serde(default)]
+    pub stemmer: Option<Language>,
+    /// Whether the scripts without spaces are cut into pairs of letters. The other scripts then lose their accents.
+    #[serde(default)]
+    pub cuts_unspaced_scripts: bool,
+    /// Whether the words may stand in different elements of a list.
+    #[serde(default)]
+    pub spans_elements: bool,
 }
 
 impl Filter {

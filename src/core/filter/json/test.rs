@@ -10,6 +10,7 @@ use crate::error::cancellation::checkpoint;
 use crate::error::{Error, Result};
 use crate::filter::pattern::Pattern;
 use crate::rows::json::{microseconds, term_of};
+use crate::text::{TextUse, json_words};
 use crate::types::document::RawValue;
 use crate::types::filter::{Filter, JsonTest, TokenOp, WordRules};
 use crate::types::geo::GeoPoint;
@@ -73,32 +74,13 @@ fn key_of(value: &Json) -> String {
         .map_or_else(|| term_of(value), |text| format!("\"{text}"))
 }
 
-fn words(text: &str, rules: &WordRules, is_query: bool) -> Vec<String> {
-    let is_gap = |letter: char| {
-        if rules.keeps_punctuation {
-            letter.is_whitespace()
-        } else {
-            !letter.is_alphanumeric()
-        }
-    };
-    let max_chars = rules.max_chars.unwrap_or(usize::MAX);
-    let word = |piece: &str| {
-        let word = if rules.keeps_case {
-            piece.to_owned()
-        } else {
-            piece.to_lowercase()
-        };
-        let n_chars = word.chars().count();
-        if n_chars < rules.min_chars.max(1) {
-            return None;
-        }
-        if rules.matches_prefixes && is_query {
-            return Some(word.chars().take(max_chars).collect());
-        }
-        (!rules.stop_words.contains(&word) && (rules.matches_prefixes || n_chars <= max_chars))
-            .then_some(word)
-    };
-    text.split(is_gap).filter_map(word).collect()
+fn words(text: &str, op: TokenOp, rules: &WordRules, text_use: TextUse) -> Vec<String> {
+    let is_phrase = op == TokenOp::Sequence && !rules.matches_prefixes;
+    json_words(
+        text,
+        rules,
+        if is_phrase { TextUse::Phrase } else { text_use },
+    )
 }
 
 impl PathTest {
@@ -112,7 +94,9 @@ impl PathTest {
                     .map(RawValue::to_json)
                     .map(|value| key_of(&value)),
             ),
-            JsonTest::Words(_, text, rules) => query_words = words(text, rules, true),
+            JsonTest::Words(op, text, rules) => {
+                query_words = words(text, *op, rules, TextUse::Query)
+            }
             JsonTest::Element(filter) => inner = Some(Box::new(Condition::new(filter)?)),
             _ => {}
         }
@@ -158,8 +142,38 @@ impl PathTest {
                 let mut elements = values().into_iter().filter_map(Json::as_array).flatten();
                 elements.any(|element| element.is_object() && inner.holds(element))
             }
+            (JsonTest::Words(TokenOp::All, _, rules), _) if rules.spans_elements => {
+                let elements = root.into_iter().flat_map(|root| self.path.elements(root));
+                let texts = elements.filter_map(Json::as_str);
+                let own_words = texts.flat_map(|text| json_words(text, rules, TextUse::Stored));
+                self.finds_words(own_words.collect(), TokenOp::All, rules)
+            }
             _ => root
                 .is_some_and(|root| self.path.elements(root).any(|element| self.passes(element))),
+        }
+    }
+
+    fn finds_words(&self, own_words: Vec<String>, op: TokenOp, rules: &WordRules) -> bool {
+        if self.words.is_empty() {
+            return false;
+        }
+        if op == TokenOp::Sequence {
+            return own_words
+                .windows(self.words.len())
+                .inspect(|_| checkpoint())
+                .any(|window| window == self.words);
+        }
+        let own_words = BTreeSet::from_iter(own_words);
+        let mut found = self.words.iter().map(|word| {
+            let next = own_words.range::<String, _>(word..).next();
+            next.is_some_and(|next| {
+                next == word || rules.matches_prefixes && next.starts_with(word)
+            })
+        });
+        if op == TokenOp::All {
+            found.all(|is_found| is_found)
+        } else {
+            found.any(|is_found| is_found)
         }
     }
 
@@ -189,26 +203,8 @@ impl PathTest {
             (JsonTest::Words(.., rules), Json::Number(number)) if rules.looks_inside => {
                 self.passes(&number.to_string().into())
             }
-            (JsonTest::Words(op, _, rules), Json::String(text)) if !self.words.is_empty() => {
-                let own_words = words(text, rules, false);
-                if *op == TokenOp::Sequence {
-                    return own_words
-                        .windows(self.words.len())
-                        .inspect(|_| checkpoint())
-                        .any(|window| window == self.words);
-                }
-                let own_words = BTreeSet::from_iter(&own_words);
-                let mut found = self.words.iter().map(|word| {
-                    let next = own_words.range::<&String, _>(word..).next();
-                    next.is_some_and(|next| {
-                        *next == word || rules.matches_prefixes && next.starts_with(word)
-                    })
-                });
-                if *op == TokenOp::All {
-                    found.all(|is_found| is_found)
-                } else {
-                    found.any(|is_found| is_found)
-                }
+            (JsonTest::Words(op, _, rules), Json::String(text)) => {
+                self.finds_words(words(text, *op, rules, TextUse::Stored), *op, rules)
             }
             (JsonTest::Within(region), _) => {
                 GeoPoint::of(element).is_some_and(|point| region.contains(point))

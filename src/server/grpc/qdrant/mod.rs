@@ -22,7 +22,6 @@ use crate::http::qdrant::classify;
 use crate::http::{
     NO_ROUTE, Observation, Permission, RouteKind, api_key, byte_stream, check_headers,
 };
-use crate::types::NamespaceName;
 
 const HEALTH_CHECK: &str = "/qdrant.Qdrant/HealthCheck";
 
@@ -129,7 +128,7 @@ async fn run(
     let text = |name: &str| body.get(name).and_then(Value::as_str);
     let tenant = match operation.action() {
         Some(action) => {
-            let name = NamespaceName::parse(text("collection_name").unwrap_or_default())?;
+            let name = qdrant::namespace_of(text("collection_name").unwrap_or_default())?;
             observation.namespace.set(name.as_str());
             Some(caller.enter(name, action).await?)
         }

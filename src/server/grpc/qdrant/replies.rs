@@ -98,6 +98,13 @@ pub(super) fn restate(message: &Message, value: Value) -> Map<String, Value> {
             ),
             params,
         ),
+        ("StemmingAlgorithm", params) => only(
+            &params["type"]
+                .as_str()
+                .map(str::to_owned)
+                .unwrap_or_default(),
+            params,
+        ),
         (name, Value::Object(mut fields)) => {
             match name {
                 "ScoredPoint" | "RetrievedPoint" => rename(&mut fields, "vector", "vectors"),

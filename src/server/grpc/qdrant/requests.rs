@@ -161,6 +161,11 @@ fn rearrange(message: &str, mut fields: Fields) -> Result<Value, String> {
             params["type"] = name.trim_end_matches("_index_params").into();
             return Ok(params);
         }
+        "StemmingAlgorithm" => {
+            let (name, mut params) = fields.into_iter().next().ok_or("expected `snowball`")?;
+            params["type"] = name.into();
+            return Ok(params);
+        }
         "PointStruct" => drop(fields.entry("vector").or_insert_with(|| json!({}))),
         "CreateFieldIndexCollection" => {
             let schema = fields
