@@ -8,4 +8,6 @@ mod readers;
 use elacsym_api::files;
 use elacsym_engine::{error, models, rows, types};
 
-pub use self::readers::{Content, Converter, DocumentKind, DocumentReader, ReadFormat, run_child};
+pub use self::readers::{
+    Content, Converter, DocumentKind, DocumentReader, ReadFormat, Sheet, run_child,
+};

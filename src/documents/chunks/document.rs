@@ -16,6 +16,12 @@ static INLINE_DATA: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?-u)data:[\w/+.;=-]*;base64,[A-Za-z0-9+/=]{64,}").expect("a valid pattern")
 });
 
+/// The codes by which a program sets the colours, the cursor and the links of a terminal. None spans lines, which are counted.
+static TERMINAL_CODE: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[ -/]*[0-~])")
+        .expect("a valid pattern")
+});
+
 /// The position of a text in its file, from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Place {
@@ -68,6 +74,7 @@ impl Document {
     /// A text without structure. Its line ends do not matter, and inline pictures are left out.
     pub fn plain(text: &str) -> Self {
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        let text = TERMINAL_CODE.replace_all(&text, "");
         Self {
             text: INLINE_DATA.replace_all(&text, "").into_owned(),
             ..Self::default()
@@ -77,6 +84,11 @@ impl Document {
     /// Whether it has no text.
     pub fn is_blank(&self) -> bool {
         self.text.trim_start().is_empty()
+    }
+
+    /// The text without its structure.
+    pub fn into_text(self) -> String {
+        self.text
     }
 
     /// Sets the title, unless the text is blank.

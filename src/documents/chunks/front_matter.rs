@@ -139,7 +139,9 @@ impl FrontMatter {
         let mut end = opening.len();
         let closing = lines.find(|line| {
             end += line.len();
+            // YAML has a second way to end a document.
             line.trim_end() == opening.trim_end()
+                || (line.trim_end() == "..." && opening.starts_with('-'))
         })?;
         let (body, mut front_matter) = (&text[opening.len()..end - closing.len()], Self::default());
         if opening.starts_with('+') {
@@ -148,6 +150,12 @@ impl FrontMatter {
             front_matter.add_yaml(body)?;
         }
         Some((front_matter, end))
+    }
+
+    /// The values of some properties, each on a line.
+    pub(super) fn lines_of(&self, names: &[&str]) -> String {
+        let properties = names.iter().filter_map(|name| self.0.get(*name));
+        Vec::from_iter(properties.map(|property| property.values.join(", "))).join("\n")
     }
 
     pub(super) fn take_title(&mut self) -> Option<String> {

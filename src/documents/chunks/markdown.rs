@@ -1,9 +1,12 @@
-//! The structure of Markdown, whose text is kept as it is written.
+//! The structure of Markdown, whose text is kept as it is written, but for the markup within words.
+
+use std::ops::Range;
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 use super::document::{Document, Element, Place, label};
 use super::front_matter::FrontMatter;
+use super::row::{SEARCHED_PROPERTIES, TITLE};
 
 impl Document {
     /// Reads Markdown. Its title is that of its front matter, or else a first-level heading at its start.
@@ -15,7 +18,13 @@ impl Document {
                 .drain(..n_bytes)
                 .filter(|character| *character == '\n')
                 .count();
-            document.places.push((0, Place::Line(n_lines + 1)));
+            if document.is_blank() {
+                // Without a chunk, the file could not be found.
+                document.text =
+                    front_matter.lines_of(&[&[TITLE][..], &SEARCHED_PROPERTIES].concat());
+            } else {
+                document.places.push((0, Place::Line(n_lines + 1)));
+            }
             document.front_matter = front_matter;
         }
         document.find_markdown_elements();
@@ -51,7 +60,49 @@ impl Document {
         self.push(place, part);
     }
 
+    /// Writes `max\_retries`, `caf&eacute;` and `un**believ**able` as they are shown, outside code.
+    fn unescape_words(&mut self) {
+        let source = &self.text;
+        if !source.contains(['\\', '&', '*']) {
+            return;
+        }
+        let mut text = String::with_capacity(source.len());
+        let mut n_copied = 0;
+        let mut previous_end = 0;
+        for (event, range) in Parser::new(source).into_offset_iter() {
+            let Event::Text(shown) = event else {
+                continue;
+            };
+            // The backslash of an escape belongs to no text.
+            let before = source[..range.start]
+                .strip_suffix('\\')
+                .filter(|before| before.len() >= previous_end);
+            let written = &source[range.clone()];
+            if let Some(before) = before
+                && (shown.starts_with('_') || is_within_word(before, &source[range.start..]))
+            {
+                text.push_str(&source[n_copied..before.len()]);
+                n_copied = range.start;
+            } else if written.starts_with('&')
+                && *shown != *written
+                && range.start >= n_copied
+                && !shown.is_ascii()
+            {
+                text.extend([&source[n_copied..range.start], &shown]);
+                n_copied = range.end;
+            } else if let Some(marked) = bold_part_of_word(source, range.clone())
+                && marked.start >= n_copied
+            {
+                text.extend([&source[n_copied..marked.start], written]);
+                n_copied = marked.end;
+            }
+            previous_end = range.end;
+        }
+        self.text = text + &source[n_copied..];
+    }
+
     fn find_markdown_elements(&mut self) {
+        self.unescape_words();
         let (mut depth, mut heading) = (0_usize, None::<String>);
         let options = Options::ENABLE_TABLES | Options::ENABLE_HEADING_ATTRIBUTES;
         for (event, range) in Parser::new_ext(&self.text, options).into_offset_iter() {
@@ -87,4 +138,20 @@ impl Document {
             }
         }
     }
+}
+
+/// Whether the sign that `rest` begins with joins two parts of a word, as in `1.5` or `don't`.
+fn is_within_word(before: &str, rest: &str) -> bool {
+    let after = rest.strip_prefix(['.', ',', '\'', ':']);
+    before.ends_with(char::is_alphanumeric)
+        && after.is_some_and(|after| after.starts_with(char::is_alphanumeric))
+}
+
+/// The range of some letters with their asterisks, if the letters are a bold part of a longer word.
+fn bold_part_of_word(source: &str, letters: Range<usize>) -> Option<Range<usize>> {
+    let before = source[..letters.start].strip_suffix("**")?;
+    let after = source[letters.end..].strip_prefix("**")?;
+    let is_part = source[letters].chars().all(char::is_alphabetic)
+        && (before.ends_with(char::is_alphabetic) || after.starts_with(char::is_alphabetic));
+    is_part.then_some(before.len()..source.len() - after.len())
 }

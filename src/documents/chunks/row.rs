@@ -107,6 +107,10 @@ pub fn rows(
     text_attribute: &str,
 ) -> Vec<Map<String, Value>> {
     let file_name = source.rsplit('/').next().unwrap_or(source);
+    let file_name = [".gz", ".zst"]
+        .iter()
+        .find_map(|ending| file_name.strip_suffix(ending))
+        .unwrap_or(file_name);
     let stem = file_name
         .rsplit_once('.')
         .map_or(file_name, |(stem, _)| stem);

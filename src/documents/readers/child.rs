@@ -5,8 +5,9 @@ use std::io::{self, Read, Write};
 use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "formats")]
-use super::formats::read;
+use super::formats::{read, spreadsheet::read as read_sheet};
 use super::kind::DocumentKind;
+use super::sheet::Sheet;
 use crate::chunks::Document;
 use crate::error::{Error, Result};
 
@@ -30,22 +31,41 @@ fn read(format: super::kind::ReadFormat, _: Vec<u8>, _: Option<&str>) -> Result<
     )))
 }
 
-/// Reads a file with this extension from standard input, and prints the outcome for the parent.
+#[cfg(not(feature = "formats"))]
+fn read_sheet(_: &[u8], _: Option<&str>) -> Result<Sheet, Refusal> {
+    Err(Refusal::Other(
+        "this build cannot read spreadsheets: build Elacsym with the Cargo feature `documents`, or save the sheet as CSV".to_owned(),
+    ))
+}
+
+/// Reads a file with this extension from standard input, and prints the outcome for the parent. `option` is the encoding of a
+/// document, or the sheet of a spreadsheet.
 ///
 /// Errors: `InvalidRequest` for the extension; `Unavailable`.
-pub fn run_child(extension: &str, seconds: u64, encoding: Option<&str>) -> Result<()> {
-    let Some(DocumentKind::Read(format)) = DocumentKind::of_extension(extension) else {
-        return Err(Error::invalid(format!(
+pub fn run_child(extension: &str, seconds: u64, option: Option<&str>) -> Result<()> {
+    match DocumentKind::of_extension(extension) {
+        Some(DocumentKind::Read(format)) => {
+            answer::<Document>(seconds, |bytes| read(format, bytes, option))
+        }
+        _ if Sheet::is_format(extension) => {
+            answer::<Sheet>(seconds, |bytes| read_sheet(&bytes, option))
+        }
+        _ => Err(Error::invalid(format!(
             "expected the extension of a document, found `{extension}`"
-        )));
-    };
+        ))),
+    }
+}
+
+fn answer<T: Serialize>(
+    seconds: u64,
+    read: impl FnOnce(Vec<u8>) -> Result<T, Refusal>,
+) -> Result<()> {
     let run = || {
         set_limits(seconds)?;
         let mut bytes = Vec::new();
         io::stdin().read_to_end(&mut bytes)?;
-        let outcome: Result<Document, Refusal> = read(format, bytes, encoding);
         let mut output = io::stdout().lock();
-        output.write_all(&serde_json::to_vec(&outcome)?)?;
+        output.write_all(&serde_json::to_vec(&read(bytes))?)?;
         output.flush()
     };
     run().map_err(|error| Error::unavailable("cannot pass on the file").with_source(error))

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::compression::is_compressed;
 use crate::chunks::Syntax;
 
 /// Each kind with its extensions.
@@ -55,9 +56,14 @@ pub enum ReadFormat {
 }
 
 impl DocumentKind {
-    /// `None` for an unknown extension.
+    /// `None` for an unknown extension. That of a compression does not count.
     pub fn of(path: &Path) -> Option<Self> {
-        Self::of_extension(path.extension()?.to_str()?)
+        let name = if is_compressed(path) {
+            Path::new(path.file_stem()?)
+        } else {
+            path
+        };
+        Self::of_extension(name.extension()?.to_str()?)
     }
 
     pub(super) fn of_extension(extension: &str) -> Option<Self> {

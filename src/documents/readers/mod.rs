@@ -4,14 +4,17 @@
 //! `reader.rs` first. `formats/` is what the child runs.
 
 mod child;
+mod compression;
 mod converter;
 #[cfg(feature = "formats")]
 mod formats;
 mod kind;
 mod process;
 mod reader;
+mod sheet;
 
 pub use self::child::run_child;
 pub use self::converter::Converter;
 pub use self::kind::{DocumentKind, ReadFormat};
 pub use self::reader::{Content, DocumentReader};
+pub use self::sheet::Sheet;

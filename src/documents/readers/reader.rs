@@ -7,12 +7,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::child::{MEMORY_BYTES_MAX, Refusal};
+use super::compression::{expand, is_compressed};
 use super::converter::Converter;
 use super::kind::{DocumentKind, ReadFormat};
 use super::process::{self, Failure};
+use super::sheet::{self, Sheet};
 use crate::chunks::{Document, FrontMatter};
 use crate::error::{Error, Result};
 use crate::files::text::{Text, evident_encoding, is_same_encoding};
@@ -74,6 +77,21 @@ fn unreadable_file(path: &Path, error: io::Error) -> Error {
     Error::unavailable(format!("`{}` cannot be read", path.display())).with_source(error)
 }
 
+fn damaged_compression(path: &Path, error: &io::Error) -> Error {
+    invalid_file(path, &format!("cannot be decompressed: {error}"))
+}
+
+fn refused_file(path: &Path, refusal: Refusal) -> Error {
+    let problem = match &refusal {
+        Refusal::Scan => {
+            "a scan or a picture, without text: name a program for OCR, for the extension `scan` (`convert`)"
+        }
+        Refusal::Locked => "locked by a password or by DRM: save a copy without that",
+        Refusal::Other(problem) => problem,
+    };
+    invalid_file(path, problem)
+}
+
 fn too_large_file(path: &Path, max_bytes: u64) -> Error {
     invalid_file(
         path,
@@ -96,15 +114,26 @@ impl DocumentReader {
     /// Errors: `InvalidRequest` if it is too large, or no text; `Unavailable`.
     pub fn open(&self, path: &Path) -> Result<Content> {
         let unreadable = |error| unreadable_file(path, error);
-        let (mut file, mut hasher) = (File::open(path).map_err(unreadable)?, Xxh3::new());
+        if path.is_dir() {
+            return Err(invalid_file(path, "expected a file, found a folder"));
+        }
+        let mut file = File::open(path).map_err(unreadable)?;
+        let mut hasher = Xxh3::new();
         let converter = self
             .converters
             .iter()
             .rfind(|converter| converter.reads(path));
-        let (body, encoding) = match (
-            converter,
-            DocumentKind::of(path).unwrap_or(DocumentKind::Text),
-        ) {
+        let kind = DocumentKind::of(path).unwrap_or(DocumentKind::Text);
+        if converter.is_none() && is_compressed(path) {
+            let max_bytes = if matches!(kind, DocumentKind::Read(_)) {
+                FILE_BYTES_MAX
+            } else {
+                TEXT_BYTES_MAX
+            };
+            file =
+                expand(path, file, max_bytes).map_err(|error| damaged_compression(path, &error))?;
+        }
+        let (body, encoding) = match (converter, kind) {
             (Some(converter), _) => {
                 hasher.update(converter.words.join("\0").as_bytes());
                 hash_file(&mut file, &mut hasher).map_err(unreadable)?;
@@ -168,14 +197,46 @@ impl DocumentReader {
             Body::ForConverter(converter) => return self.convert(&converter, path),
             Body::ForChild(format, file) => (format, file),
         };
+        let outcome = self.ask_child(path, file, format.extension(), self.encoding.as_deref())?;
+        match (outcome, self.scan_converter()) {
+            (Err(Refusal::Scan), Some(converter)) => self.convert(converter, path),
+            (outcome, _) => outcome.map_err(|refusal| refused_file(path, refusal)),
+        }
+    }
+
+    /// Reads a sheet of a spreadsheet, by default its first. `path` names the file in messages. Errors: as [`Self::read`].
+    pub fn read_sheet(&self, path: &Path, mut file: File, name: Option<&str>) -> Result<Sheet> {
+        if is_compressed(path) {
+            file = expand(path, file, FILE_BYTES_MAX)
+                .map_err(|error| damaged_compression(path, &error))?;
+        }
+        if file
+            .metadata()
+            .map_err(|error| unreadable_file(path, error))?
+            .len()
+            > FILE_BYTES_MAX
+        {
+            return Err(too_large_file(path, FILE_BYTES_MAX));
+        }
+        let outcome = self.ask_child(path, file, sheet::EXTENSIONS[0], name)?;
+        outcome.map_err(|refusal| refused_file(path, refusal))
+    }
+
+    fn ask_child<T: DeserializeOwned>(
+        &self,
+        path: &Path,
+        file: File,
+        extension: &str,
+        option: Option<&str>,
+    ) -> Result<Result<T, Refusal>> {
         let mut words = self.child_command.iter();
         let mut command = Command::new(words.next().cloned().unwrap_or_default());
         command
             .args(words)
-            .arg(format.extension())
+            .arg(extension)
             .arg(self.time_limit.as_secs().to_string());
         // A backtrace would push the cause out of its last words.
-        command.args(&self.encoding).env("RUST_BACKTRACE", "0");
+        command.arg("--").args(option).env("RUST_BACKTRACE", "0");
         let output =
             process::run(command, file.into(), self.time_limit).map_err(
                 |failure| match failure {
@@ -189,17 +250,7 @@ impl DocumentReader {
                     failure => self.program_error(path, "the reader", &failure),
                 },
             )?;
-        let outcome = serde_json::from_slice(&output);
-        let problem = match outcome.map_err(|error| unreadable_file(path, error.into()))? {
-            Ok(document) => return Ok(document),
-            Err(Refusal::Scan) => match self.scan_converter() {
-                Some(converter) => return self.convert(converter, path),
-                None => "a scan or a picture, without text: name a program for OCR, for the extension `scan` (`convert`)".to_owned(),
-            },
-            Err(Refusal::Locked) => "locked by a password or by DRM: save a copy without that".to_owned(),
-            Err(Refusal::Other(problem)) => problem,
-        };
-        Err(invalid_file(path, &problem))
+        serde_json::from_slice(&output).map_err(|error| unreadable_file(path, error.into()))
     }
 
     fn convert(&self, converter: &Converter, path: &Path) -> Result<Document> {

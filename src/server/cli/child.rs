@@ -17,7 +17,7 @@ static PROGRAM: OnceLock<Vec<OsString>> = OnceLock::new();
 pub(super) struct ChildArgs {
     extension: String,
     seconds: u64,
-    encoding: Option<String>,
+    option: Option<String>,
 }
 
 /// Names the words that start this program, such as an interpreter and its module. The first call counts.
@@ -43,5 +43,5 @@ pub(super) fn command() -> Vec<OsString> {
 }
 
 pub(super) fn run(args: &ChildArgs) -> Result<()> {
-    elacsym_documents::run_child(&args.extension, args.seconds, args.encoding.as_deref())
+    elacsym_documents::run_child(&args.extension, args.seconds, args.option.as_deref())
 }

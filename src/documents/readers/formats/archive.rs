@@ -8,6 +8,8 @@ use zip::result::ZipError;
 use super::damaged;
 use crate::readers::child::Refusal;
 
+/// The start of a compound file, which is no archive: it holds a locked Office file, or one of the formats before 2007.
+pub(super) const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
 /// Maximum size of all entries, expanded.
 const EXPANDED_BYTES_MAX: u64 = 1 << 30;
 /// The times that an entry may grow, beyond a size that is harmless. Deflate reaches 1,032, and markup seldom 100.

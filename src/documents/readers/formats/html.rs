@@ -9,6 +9,7 @@ use html5ever::tokenizer::{
 };
 use regex::bytes::Regex;
 
+use super::superscripts::Edge;
 use crate::chunks::{Document, Place};
 use crate::files::text::evident_encoding;
 use crate::readers::child::Refusal;
@@ -17,8 +18,11 @@ use crate::readers::reader::decode;
 /// Bytes at the start of a file in which it names its encoding.
 const HEAD_BYTES: usize = 4 << 10;
 /// Elements that begin and end a paragraph.
-const BLOCKS: &str = "address article aside blockquote body caption dd details div dl dt fieldset figcaption figure footer form \
-                      header hr legend li main nav ol option p pre section summary ul";
+const BLOCKS: &str = "address article aside blockquote body caption center dd details dialog dir div dl dt fieldset figcaption figure \
+                      footer form header hgroup hr legend li main menu nav ol option p pre search section summary ul";
+/// Elements that may lie within a word. Any other parts words, unless it has the prefix of an application, as `st1:place` has.
+const INLINE: &str = "a abbr acronym b bdi bdo big blink cite code data del dfn em font i ins kbd link mark meta nobr rb rp rt rtc ruby s \
+                      samp small span strike strong sub sup time tspan tt u var wbr";
 /// Elements whose content is not shown.
 const UNSEEN: [&str; 5] = ["script", "style", "template", "iframe", "annotation"];
 /// Bytes from which a cell shows that its table lays out a page.
@@ -54,6 +58,11 @@ struct Page {
     is_in_cell: bool,
     heading_level: Option<usize>,
     pre_depth: usize,
+    svg_depth: usize,
+    /// Whether the text is the pronunciation above a word, which would break the word.
+    is_in_ruby_text: bool,
+    /// The edge of a superscript that no character has followed yet.
+    edge: Option<Edge>,
     /// The open element whose content is left out, or is the main content, with the depth of its kind.
     unseen: Option<(String, usize)>,
     main: Option<(String, usize)>,
@@ -67,7 +76,7 @@ impl TokenSink for Sink {
     fn process_token(&self, token: Token, line: u64) -> TokenSinkResult<()> {
         let mut page = self.0.borrow_mut();
         match token {
-            Token::CharacterTokens(text) if page.unseen.is_none() => {
+            Token::CharacterTokens(text) if page.unseen.is_none() && !page.is_in_ruby_text => {
                 page.add_text(&text, line as usize)
             }
             Token::TagToken(tag) => {
@@ -99,6 +108,14 @@ fn closes(open: &mut Option<(String, usize)>, tag: &Tag) -> bool {
         };
     }
     matches!(open, Some((_, 0)))
+}
+
+/// The open elements of a kind, after a tag of that kind.
+fn depth_after(depth: usize, tag: &Tag) -> usize {
+    match tag.kind {
+        TagKind::StartTag => depth + usize::from(!tag.self_closing),
+        TagKind::EndTag => depth.saturating_sub(1),
+    }
 }
 
 fn attribute<'a>(tag: &'a Tag, name: &str) -> Option<&'a str> {
@@ -133,6 +150,13 @@ impl Page {
         }
         for character in text.chars() {
             line += usize::from(character == '\n');
+            if self
+                .edge
+                .take()
+                .is_some_and(|edge| edge.needs_space(&self.text, character))
+            {
+                self.text.push(' ');
+            }
             if !character.is_whitespace()
                 && self
                     .text_lines
@@ -171,15 +195,30 @@ impl Page {
             self.end_paragraph();
             self.main = Some((name.to_owned(), 1));
         }
+        let is_inline = name.contains(':') || INLINE.split(' ').any(|inline| inline == name);
+        // The end tags of ruby text may be left out.
+        if ["rp", "rt", "rtc"].contains(&name) {
+            self.is_in_ruby_text = is_opening;
+        } else if !is_inline || ["rb", "ruby"].contains(&name) {
+            self.is_in_ruby_text = false;
+        }
         match name {
             _ if is_opening && UNSEEN.contains(&name) => self.unseen = Some((name.to_owned(), 1)),
-            "title" if is_opening && (self.title.is_some() || !self.blocks.is_empty()) => {
+            "title"
+                if is_opening
+                    && (self.title.is_some() || !self.blocks.is_empty() || self.svg_depth > 0) =>
+            {
                 self.unseen = Some((name.to_owned(), 1))
             }
             "title" if is_start => self.end_paragraph(),
             "title" => self.title = Some(std::mem::take(&mut self.text)),
             "br" if !self.text.is_empty() => self.text.push('\n'),
-            "button" | "label" | "noscript" | "select" | "textarea" => self.add_text(" ", line),
+            "sup" if is_start => self.edge = Some(Edge::Start),
+            "sup" => self.edge = Some(Edge::End),
+            "svg" => {
+                self.add_text(" ", line);
+                self.svg_depth = depth_after(self.svg_depth, tag);
+            }
             "img" => self.add_text(
                 &format!(" {} ", attribute(tag, "alt").unwrap_or_default()),
                 line,
@@ -204,13 +243,10 @@ impl Page {
                     false => self.end_paragraph(),
                 }
                 if name == "pre" {
-                    self.pre_depth = if is_opening {
-                        self.pre_depth + 1
-                    } else {
-                        self.pre_depth.saturating_sub(1)
-                    };
+                    self.pre_depth = depth_after(self.pre_depth, tag);
                 }
             }
+            _ if !is_inline && self.pre_depth == 0 => self.add_text(" ", line),
             _ => {}
         }
     }

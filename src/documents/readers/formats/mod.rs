@@ -8,6 +8,9 @@ mod html;
 mod notebook;
 mod office;
 mod pdf;
+mod repeats;
+pub(super) mod spreadsheet;
+mod superscripts;
 
 use std::fmt::Display;
 

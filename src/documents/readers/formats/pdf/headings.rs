@@ -29,7 +29,7 @@ fn letters(text: &str) -> String {
 }
 
 /// The encoding without a mark has the letters of Latin-1.
-fn decode(bytes: &[u8]) -> String {
+pub(super) fn decode(bytes: &[u8]) -> String {
     match bytes {
         [0xfe, 0xff, rest @ ..] => {
             let units = rest.as_chunks().0.iter().copied().map(u16::from_be_bytes);

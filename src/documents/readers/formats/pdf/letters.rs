@@ -16,31 +16,6 @@ const ACCENTS: [(char, &str, &str); 5] = [
     ('ˇ', "cenrszCENRSZ", "čěňřšžČĚŇŘŠŽ"),
 ];
 
-/// The words after a hyphen that stands for the end of a compound, as in "pre- and postwar".
-const CONJUNCTIONS: [&str; 13] = [
-    "and", "or", "to", "und", "oder", "bis", "sowie", "bzw", "et", "ou", "of", "och", "og",
-];
-
-/// Joins the words that were broken at the end of a line. unpdf has put a space there.
-pub(super) fn without_breaks(text: &str) -> String {
-    let mut parts = text.split("- ");
-    let mut joined = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let word = part
-            .split(|letter: char| !letter.is_alphabetic())
-            .next()
-            .unwrap_or_default();
-        let is_broken = joined.ends_with(char::is_lowercase)
-            && word.starts_with(char::is_lowercase)
-            && !CONJUNCTIONS.contains(&word);
-        if !is_broken {
-            joined.push_str("- ");
-        }
-        joined.push_str(part);
-    }
-    joined
-}
-
 /// Spells out ligatures. With `is_tex`, also puts accents on the letters after them, where its older fonts draw the two apart.
 /// Others type `´` for an apostrophe.
 pub(super) fn as_typed(text: &str, is_tex: bool) -> String {
@@ -78,16 +53,7 @@ fn combine(first: char, second: char) -> Option<char> {
 
 #[cfg(test)]
 mod tests {
-    use super::{as_typed, without_breaks};
-
-    #[test]
-    fn broken_words_are_joined_and_other_hyphens_stay() {
-        let others = "- pre- and postwar, a - b, 3- fold, Anglo- Saxon, well-known- ";
-        assert_eq!(
-            without_breaks(&format!("sec- tion {others}")),
-            format!("section {others}")
-        );
-    }
+    use super::as_typed;
 
     #[test]
     fn accents_join_their_letters_only_in_files_of_tex() {

@@ -3,20 +3,26 @@
 //! Owns: the pages of a file as text with headings. Must not know: other formats. Read `read` first.
 
 mod excerpt;
+mod forms;
 mod headings;
+mod hyphens;
 mod letters;
+mod streams;
 
 use unpdf::parser::raw::RawDocument;
-use unpdf::{Block, ErrorKind, Page, ParseOptions};
+use unpdf::{Block, ErrorKind, InlineContent, Page, Paragraph, ParseOptions};
 
 use self::headings::Headings;
-use self::letters::{as_typed, without_breaks};
-use super::damaged;
+use self::hyphens::Vocabulary;
+use self::letters::as_typed;
+use super::{damaged, superscripts};
 use crate::chunks::{Document, Place};
 use crate::readers::child::Refusal;
 
 /// Pages that are parsed together. Each excerpt decodes its fonts again.
 const PAGES_PER_EXCERPT: usize = 32;
+/// Bytes at the start of a file in which viewers look for its header.
+const HEADER_BYTES: usize = 1_024;
 /// Pages that a note names.
 const NAMED_PAGES_MAX: usize = 8;
 /// The share of a page from which its pictures are taken for a scan.
@@ -27,7 +33,11 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, Refusal> {
         ErrorKind::Encrypted | ErrorKind::InvalidPassword => Refusal::Locked,
         _ => damaged("a PDF", error),
     };
-    let pdf = RawDocument::load(bytes).map_err(refuse)?;
+    let header = bytes
+        .windows(5)
+        .take(HEADER_BYTES)
+        .position(|start| start == b"%PDF-");
+    let pdf = RawDocument::load(&bytes[header.unwrap_or(0)..]).map_err(refuse)?;
     let page_ids = Vec::from_iter(pdf.pages().into_values());
     if page_ids.is_empty() {
         return Err(damaged("a PDF", "it has no pages"));
@@ -52,8 +62,25 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, Refusal> {
         }
     }
     let headings = Headings::new(&pdf, &page_ids, &pages);
+    let vocabulary = Vocabulary::new(
+        pages
+            .iter()
+            .map(|page| as_typed(&page.plain_text(), is_tex)),
+    );
+    let mut has_entries = false;
     for page in &pages {
-        push_page(&mut document, page, &headings, is_tex);
+        push_page(&mut document, page, &headings, &vocabulary, is_tex);
+        let page_id = page_ids.get((page.number as usize).wrapping_sub(1));
+        let entries = page_id
+            .map(|id| forms::entries(&pdf, *id))
+            .unwrap_or_default();
+        has_entries |= !entries.is_empty();
+        document.push_text(Place::Page(page.number as usize), &entries.join("\n"));
+    }
+    if forms::has_xfa(&pdf) && !has_entries {
+        document
+            .notes
+            .push("the entries of its XFA form are not read: print the form to a PDF".to_owned());
     }
     if document.is_blank()
         && pages
@@ -81,15 +108,25 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, Refusal> {
     }
 }
 
-fn push_page(document: &mut Document, page: &Page, headings: &Headings, is_tex: bool) {
+fn push_page(
+    document: &mut Document,
+    page: &Page,
+    headings: &Headings,
+    vocabulary: &Vocabulary,
+    is_tex: bool,
+) {
     let place = Place::Page(page.number as usize);
     for block in &page.elements {
         match block {
             Block::Paragraph(paragraph) => {
-                let text = without_breaks(&as_typed(&paragraph.plain_text(), is_tex));
+                let (text, other_readings) =
+                    vocabulary.without_breaks(&as_typed(&text_of(paragraph), is_tex));
                 match headings.level(page, paragraph, &text) {
                     Some(level) => document.push_heading(place, level, &text),
                     None => document.push_text(place, &text),
+                }
+                if !other_readings.is_empty() {
+                    document.push_text(place, &format!("[{}]", other_readings.join(", ")));
                 }
             }
             Block::Table(table) => {
@@ -108,6 +145,19 @@ fn push_page(document: &mut Document, page: &Page, headings: &Headings, is_tex: 
             _ => {}
         }
     }
+}
+
+fn text_of(paragraph: &Paragraph) -> String {
+    let mut paragraph = paragraph.clone();
+    let runs = paragraph
+        .content
+        .iter_mut()
+        .filter_map(|content| match content {
+            InlineContent::Text(run) => Some((&mut run.text, run.style.superscript)),
+            _ => None,
+        });
+    superscripts::separate(runs);
+    paragraph.plain_text()
 }
 
 fn note<'a>(subject: &str, pages: impl Iterator<Item = &'a Page>) -> Option<String> {

@@ -1,25 +1,37 @@
 //! Word and PowerPoint.
+//!
+//! Owns: the text of a file with its headings and slides. Read `read` first, then `package.rs` for what undoc would pass over.
+
+mod embedded;
+mod numbering;
+mod package;
+mod word;
+mod xml;
 
 use undoc::model::{Block, Cell, Paragraph, RevisionType};
 use undoc::{Error, FormatType};
 
-use super::{archive, damaged};
+use super::archive::{self, COMPOUND_FILE};
+use super::{damaged, superscripts};
 use crate::chunks::{Document, Place};
 use crate::readers::child::Refusal;
 
 const FORMAT: &str = "a file of Word or PowerPoint";
-/// The start of a compound file, which holds a locked document or one of the formats before 2007.
-const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
 
 pub(super) fn read(bytes: &[u8]) -> Result<Document, Refusal> {
+    let mut document = Document::default();
+    let mut simplified = None;
     if !bytes.starts_with(COMPOUND_FILE) {
         archive::check(bytes, FORMAT)?;
+        simplified = package::simplify(bytes, &mut document.notes);
     }
-    let file = undoc::parse_bytes(bytes).map_err(|error| match error {
-        Error::Encrypted => Refusal::Locked,
-        error => damaged(FORMAT, error),
-    })?;
-    let mut document = Document::default();
+    let file =
+        undoc::parse_bytes(simplified.as_deref().unwrap_or(bytes)).map_err(
+            |error| match error {
+                Error::Encrypted => Refusal::Locked,
+                error => damaged(FORMAT, error),
+            },
+        )?;
     document.set_title(file.metadata.title.as_deref().unwrap_or_default());
     for (section, number) in file.sections.iter().zip(1..) {
         let slide = (file.format == FormatType::Pptx).then_some(Place::Page(number));
@@ -61,11 +73,13 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, Refusal> {
 
 /// The text without tracked deletions.
 fn text_of(paragraph: &Paragraph) -> String {
-    let runs = paragraph
-        .runs
-        .iter()
-        .filter(|run| run.revision != RevisionType::Deleted);
-    let parts = runs.flat_map(|run| {
+    let mut runs = paragraph.runs.clone();
+    runs.retain(|run| run.revision != RevisionType::Deleted);
+    superscripts::separate(
+        runs.iter_mut()
+            .map(|run| (&mut run.text, run.style.superscript)),
+    );
+    let parts = runs.iter().flat_map(|run| {
         [
             run.text.as_str(),
             if run.line_break || run.page_break {
