@@ -1,6 +1,7 @@
 //! The transport to a server.
 
-use std::fmt;
+use std::error::Error as _;
+use std::{fmt, io};
 
 use futures::future::BoxFuture;
 
@@ -37,6 +38,11 @@ impl HttpTransport {
         };
         let response = builder.send().await.map_err(|error| {
             let message = format!("no response from {url} (`--url`, ELACSYM_URL)");
+            if is_refused(&error) {
+                return Error::unavailable(format!(
+                    "{message}, where no server runs: start one with `elacsym serve`, or pass --storage-url FOLDER to work without one"
+                ));
+            }
             Error::unavailable(message).with_source(error)
         })?;
         let status = response.status().as_u16();
@@ -45,6 +51,16 @@ impl HttpTransport {
         })?;
         Ok(Response { status, body })
     }
+}
+
+/// Whether nothing listens at the address.
+fn is_refused(error: &reqwest::Error) -> bool {
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes.any(|cause| {
+        cause
+            .downcast_ref::<io::Error>()
+            .is_some_and(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
+    })
 }
 
 impl Transport for HttpTransport {

@@ -95,6 +95,11 @@ impl Namespace {
             .await
     }
 
+    /// Returns the embeddings, with the progress of their backfills.
+    pub async fn embeddings<T: DeserializeOwned>(&self) -> Result<T> {
+        self.ask(self.v1(Method::GET, "/embeddings")).await
+    }
+
     /// Returns the limits of a model's input.
     pub async fn model_input<T: DeserializeOwned>(&self, model: &str) -> Result<T> {
         self.ask(

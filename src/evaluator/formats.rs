@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::measures::Grades;
-use super::records::{Layout, read_records};
+use super::records::{Layout, comparable_id, read_records};
 use crate::error::{Error, Result};
 
 const QUESTIONS: Layout<2> = Layout {
@@ -67,7 +67,7 @@ pub(super) fn parse_judgments(text: &str) -> Result<BTreeMap<String, Grades>> {
         let highest_grade = (judgments
             .entry(question_id(&question))
             .or_default()
-            .entry(document))
+            .entry(comparable_id(document)))
         .or_insert(number);
         *highest_grade = highest_grade.max(number);
     }
@@ -170,6 +170,7 @@ mod tests {
             "{\"qid\": 51, \"query\": \"salt, \\\"pepper\\\" & oil\"}",
             "51\tsalt, \"pepper\" & oil\r",
             "51,\"salt, \"\"pepper\"\" & oil\"\n",
+            "id , question\n   \n51 ,\"salt, \"\"pepper\"\" & oil\"\n,\n",
             "51\t\"salt, \"\"pepper\"\" & oil\"\n",
             ",Question,QID\n0,\"salt, \"\"pepper\"\" & oil\",51",
             "id;category;question\n051;food;\"salt, \"\"pepper\"\" & oil\"\n",
@@ -201,6 +202,16 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn uuids_are_judged_in_small_letters_and_other_ids_as_written() {
+        let judgments = parse_judgments("1,0A1B2C3D-0000-4000-8000-00000000FFFF,1\n1,AB-CD,1");
+        let grades = &judgments.expect("judgments")["1"];
+        assert_eq!(
+            Vec::from_iter(grades.keys()),
+            ["0a1b2c3d-0000-4000-8000-00000000ffff", "AB-CD"]
+        );
     }
 
     #[test]

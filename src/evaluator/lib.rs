@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 pub use self::arguments::EvaluateArgs;
 use self::formats::{parse_judgments, parse_questions};
 use self::measures::{Grades, Measures};
-use self::records::id_text;
+use self::records::{comparable_id, id_text};
 pub use self::report::Report;
 use self::report::Run;
 use self::settings::Variant;
@@ -274,6 +274,8 @@ fn ranking(response: &QueryReply, attribute: &str) -> Result<Vec<String>> {
     };
     let mut seen = BTreeSet::new();
     // A row without the attribute still takes a rank.
-    let ids = rows.iter().map(|row| value(row).unwrap_or_default());
+    let ids = rows
+        .iter()
+        .map(|row| comparable_id(value(row).unwrap_or_default()));
     Ok(ids.filter(|id| seen.insert(id.clone())).collect())
 }

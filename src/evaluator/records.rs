@@ -38,6 +38,16 @@ pub(super) fn read_records<const N: usize>(
     }
 }
 
+/// A UUID in small letters, as a namespace returns it; any other id as it is.
+pub(super) fn comparable_id(mut id: String) -> String {
+    let lengths = id.split('-').map(str::len);
+    let is_digit = |byte: u8| byte == b'-' || byte.is_ascii_hexdigit();
+    if lengths.eq([8, 4, 4, 4, 12]) && id.bytes().all(is_digit) {
+        id.make_ascii_lowercase();
+    }
+    id
+}
+
 /// An id as judgments write it.
 pub(super) fn id_text(value: &Value) -> Option<String> {
     match value {
@@ -132,7 +142,12 @@ fn rows(text: &str) -> Result<Vec<WithNumber<Vec<String>>>> {
     let first_line = lines(text)
         .next()
         .map_or("", |(_, line)| line.trim_start_matches(' '));
-    let separator = first_line.bytes().find(|byte| b" ,;".contains(byte));
+    let first_cell_end = first_line.find([' ', ',', ';']).unwrap_or(first_line.len());
+    let after_first_cell = first_line[first_cell_end..].trim_start_matches(' ');
+    let separator = after_first_cell
+        .bytes()
+        .next()
+        .filter(|byte| b",;".contains(byte));
     let split = |cells: fn(&str) -> Vec<String>| {
         Ok(lines(text)
             .map(|(number, line)| (number, cells(line)))
@@ -141,7 +156,7 @@ fn rows(text: &str) -> Result<Vec<WithNumber<Vec<String>>>> {
     match separator {
         // Texts such as those of MS MARCO have quotes that close nothing, so a quote cannot span lines here.
         _ if first_line.contains('\t') => split(|line| line.split('\t').map(unquote).collect()),
-        None | Some(b' ') => split(|line| line.split_whitespace().map(str::to_owned).collect()),
+        None => split(|line| line.split_whitespace().map(str::to_owned).collect()),
         Some(separator) => {
             let mut reader = csv::ReaderBuilder::new();
             let reader = reader
@@ -160,6 +175,11 @@ fn rows(text: &str) -> Result<Vec<WithNumber<Vec<String>>>> {
             reader
                 .from_reader(text.as_bytes())
                 .records()
+                .filter(|record| {
+                    !record
+                        .as_ref()
+                        .is_ok_and(|record| record.iter().all(str::is_empty))
+                })
                 .map(row)
                 .collect()
         }

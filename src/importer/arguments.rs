@@ -30,7 +30,7 @@ pub struct ImportArgs {
     /// Read texts through links that lead out of their folder; tables are always read
     #[arg(long)]
     pub(crate) follow_links: bool,
-    /// ndjson, json, csv, tsv, parquet, arrow, npy, fvecs, or text for documents [default: from the file extension]
+    /// ndjson, json, csv, tsv, xlsx, ods, parquet, arrow, npy, fvecs, or text for documents [default: from the file extension]
     #[arg(long)]
     pub(crate) format: Option<String>,
     /// Leave out a column or field, or the documents that match a pattern; may be repeated
@@ -98,7 +98,7 @@ pub(crate) struct DocumentArgs {
     /// Program that prints the text of other formats, such as 'odt,rtf=pandoc -t markdown {}'; scan stands for PDFs without text; may be repeated
     #[arg(long, value_name = "EXT=COMMAND", value_parser = parse_converter)]
     pub(crate) convert: Vec<Converter>,
-    /// Seconds that reading or converting one document may take [default: 300]
+    /// Seconds that reading or converting one document or spreadsheet may take [default: 300]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) read_timeout: Option<u64>,
     /// The current folder replaces the one in which these chunks were imported before
@@ -127,6 +127,9 @@ pub(crate) struct TableArgs {
     /// Keep the objects of JSON documents instead of flattening them to names such as address.city
     #[arg(long)]
     pub(crate) nested: bool,
+    /// Sheet of a spreadsheet [default: the first that has values]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) sheet: Option<String>,
     /// Decimal separator: . or , [default: detected]
     #[arg(long, value_name = "SIGN")]
     pub(crate) decimal: Option<String>,

@@ -1,6 +1,7 @@
 //! The things that every part of an import works with.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use elacsym_client::Client;
 
@@ -28,6 +29,8 @@ pub(crate) struct Context<'a> {
     pub(crate) client: &'a Client,
     pub(crate) process: &'a Process,
     pub(crate) observer: &'a dyn Observer,
+    /// The folder that new sources start from, unless that is the current one.
+    pub(crate) root: Option<&'a Path>,
 }
 
 impl Context<'_> {

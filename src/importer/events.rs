@@ -80,6 +80,8 @@ pub enum Work<'a> {
     File(&'a str, Option<u64>),
     /// The import of this many documents. Its units are files, and its rows are chunks.
     Documents(u64),
+    /// The embedding of this many chunks, which are its units. Their words are searchable already.
+    Vectors(u64),
     /// The copy of this many points, which are its units.
     Points(u64),
 }

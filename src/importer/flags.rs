@@ -1,6 +1,7 @@
 //! The files that each flag applies to.
 
 use elacsym_api::import::Format;
+use elacsym_documents::Sheet;
 use serde_json::Value;
 
 use super::arguments::ImportArgs;
@@ -13,7 +14,9 @@ type FileKinds = (&'static [Option<Format>], &'static str);
 
 const TEXTS: FileKinds = (&[None], "documents, such as Markdown and PDF files");
 const JSON: FileKinds = (&[Some(Format::Json)], "JSON");
-const TABLES: FileKinds = (&[Some(Format::Table)], "CSV and TSV");
+const TABLES: FileKinds = (&[Some(Format::Table)], "CSV, TSV and spreadsheets");
+/// A sheet is read as a table, and so is no kind of its own.
+const SHEETS: FileKinds = (&[], "spreadsheets");
 const ENCODED: FileKinds = (
     &[None, Some(Format::Json), Some(Format::Table)],
     "text, JSON, CSV and TSV",
@@ -40,10 +43,12 @@ const WORDS: FileKinds = (
 pub(super) fn check_format(args: &ImportArgs) -> Result<()> {
     match args.format.as_deref() {
         Some(format)
-            if format != text_files::FORMAT && Format::detect(Some(format), None).is_err() =>
+            if format != text_files::FORMAT
+                && !Sheet::is_format(format)
+                && Format::detect(Some(format), None).is_err() =>
         {
             Err(Error::invalid(format!(
-                "--format: expected ndjson, json, csv, tsv, parquet, arrow, npy, fvecs or text, found `{format}`"
+                "--format: expected ndjson, json, csv, tsv, xlsx, ods, parquet, arrow, npy, fvecs or text, found `{format}`"
             )))
         }
         _ => Ok(()),
@@ -59,7 +64,13 @@ pub(super) fn check_effects(args: &ImportArgs, inputs: &[Input], has_texts: bool
     kinds.extend(has_texts.then_some(None));
     // Partitions give columns to bare vectors too.
     let has_partitions = inputs.iter().any(|input| input.found_path.contains('='));
+    let has_sheets = inputs.iter().any(Input::is_sheet);
     let flags = [
+        (
+            "--sheet",
+            args.tables.sheet.is_some() && !has_sheets,
+            SHEETS,
+        ),
         ("--embed", args.embed.is_some(), WORDS),
         ("--chunk-size", args.documents.chunk_size.is_some(), TEXTS),
         (
@@ -75,7 +86,7 @@ pub(super) fn check_effects(args: &ImportArgs, inputs: &[Input], has_texts: bool
         ("--convert", !args.documents.convert.is_empty(), TEXTS),
         (
             "--read-timeout",
-            args.documents.read_timeout.is_some(),
+            args.documents.read_timeout.is_some() && !has_sheets,
             TEXTS,
         ),
         ("--id", args.tables.id.is_some(), ROWS),

@@ -55,6 +55,36 @@ pub(super) fn branches(repository: &Path) -> Result<Vec<String>> {
     Ok(lines.lines().map(str::to_owned).collect())
 }
 
+/// The folders in which a repository is checked out.
+#[derive(Debug, Default)]
+pub(super) struct Worktrees {
+    own: PathBuf,
+    all: Vec<PathBuf>,
+}
+
+impl Worktrees {
+    /// Blocks. Errors: as [`repository_of`].
+    pub(super) fn of(repository: &Path) -> Result<Self> {
+        let lines = ask(repository, &["worktree", "list", "--porcelain"])?.unwrap_or_default();
+        let folders = lines
+            .lines()
+            .filter_map(|line| line.strip_prefix("worktree "));
+        let real_path = |folder: &Path| folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+        Ok(Self {
+            own: real_path(repository),
+            all: folders.map(|folder| real_path(folder.as_ref())).collect(),
+        })
+    }
+
+    /// Whether a path without links lies in another worktree than the imported one. One may lie within another.
+    pub(super) fn is_in_another(&self, path: &Path) -> bool {
+        let innermost = path
+            .ancestors()
+            .find(|folder| self.all.iter().any(|known| known == folder));
+        innermost.is_some_and(|folder| folder != self.own)
+    }
+}
+
 /// The text that git prints; `None` if it answers no.
 fn ask(folder: &Path, arguments: &[&str]) -> Result<Option<String>> {
     let output = Command::new("git")

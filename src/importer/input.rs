@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use elacsym_api::import::format_of_path;
+use elacsym_documents::Sheet;
 
 use super::context::Context;
 use super::listing::{Selection, is_description, natural_key, select};
@@ -23,6 +24,13 @@ pub(super) struct Input {
     pub(super) found_path: String,
     pub(super) format: String,
     pub(super) compression: Option<&'static str>,
+}
+
+impl Input {
+    /// Whether it was a spreadsheet.
+    pub(super) fn is_sheet(&self) -> bool {
+        matches!(self.location, Location::Sheet { .. })
+    }
 }
 
 /// A file that an argument names: its location, its label, and its found path.
@@ -61,9 +69,11 @@ pub(super) async fn find(context: Context<'_>, path: &Path) -> Result<Vec<Input>
 
 fn with_format((location, label, found_path): Match, format: Option<&str>) -> Result<Input> {
     let inferred_format = format_of_path(Path::new(&label));
-    let format = format.or(inferred_format.map(|(format, _)| format)).ok_or_else(|| {
+    let sheet_format = Sheet::is_file(Path::new(&label)).then_some("xlsx");
+    let format = format.or(inferred_format.map(|(format, _)| format)).or(sheet_format).ok_or_else(|| {
         Error::invalid(format!(
-            "`{label}`: cannot infer the format from the file name: pass --format (ndjson, json, csv, tsv, parquet, arrow, npy, fvecs, text)"
+            "`{label}`: cannot infer the format from the file name: pass --format (ndjson, json, csv, tsv, xlsx, ods, parquet, arrow, npy, \
+             fvecs, text). Save another kind of table as CSV or .xlsx; for another kind of document, name a program with --convert"
         ))
     })?;
     Ok(Input {

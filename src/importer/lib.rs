@@ -6,6 +6,7 @@
 mod arguments;
 mod attempt;
 mod attributes;
+mod backfill;
 mod collection;
 mod context;
 mod destination;
@@ -17,7 +18,9 @@ mod listing;
 mod load_options;
 mod location;
 mod path_text;
+mod read_ahead;
 mod rules;
+mod sheets;
 mod sources;
 mod summary;
 mod tables;
@@ -34,10 +37,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use elacsym_client::Client;
+use elacsym_documents::Sheet;
 use elacsym_engine::{config, error, models, runtime, store, types};
 use serde_json::Value;
 
 pub use self::arguments::ImportArgs;
+use self::backfill::Backfill;
 use self::collection::Source;
 use self::context::Context;
 pub use self::context::Process;
@@ -57,6 +62,7 @@ pub struct Import<'a> {
     name: NamespaceName,
     files: &'a [PathBuf],
     collection: Option<Source>,
+    root: Option<&'a Path>,
 }
 
 impl<'a> Import<'a> {
@@ -69,7 +75,22 @@ impl<'a> Import<'a> {
             name,
             files,
             collection: Source::find(files, args)?,
+            root: None,
         })
+    }
+
+    /// Names the sources of new documents from this folder, in place of the current one.
+    #[must_use]
+    pub fn with_root(self, root: &'a Path) -> Self {
+        Self {
+            root: Some(root),
+            ..self
+        }
+    }
+
+    /// Whether it may wait for a backfill, which a bucket without a server has to run.
+    pub fn has_model(&self) -> bool {
+        self.args.embed.is_some() && !self.args.dry_run
     }
 
     /// Imports the files in order, and with `--watch` goes on for ever. Needs a runtime with several threads.
@@ -86,6 +107,7 @@ impl<'a> Import<'a> {
             client,
             process,
             observer,
+            root: self.root,
         };
         if let Some(source) = &self.collection {
             collection::copy(context, source, &self.name).await
@@ -124,6 +146,7 @@ impl<'a> Import<'a> {
             }
             let summary = importer.run(&text_files, &destination, &|| true).await?;
             context.observer.tell(Event::PassEnded(name, &summary));
+            Backfill::wait(context, name).await?;
             summary.failure.map_or(Ok(()), Err)?;
         }
         let is_new_namespace = schema.is_none() && !has_texts;
@@ -141,6 +164,11 @@ async fn find_inputs(context: Context<'_>, arguments: &[&Path]) -> Result<Vec<In
         |input: &Input| is_description(input.label.rsplit(['/', '\\']).next().unwrap_or_default());
     if !inputs.iter().all(describes) {
         inputs.retain(|input| !describes(input));
+    }
+    for input in &mut inputs {
+        if Sheet::is_format(&input.format) {
+            sheets::convert(context, input)?;
+        }
     }
     Ok(inputs)
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use elacsym_api::files::schema_file::SCHEMA_SUFFIX;
 use elacsym_api::import::format_of_path;
+use elacsym_documents::Sheet;
 use serde_json::Value;
 
 /// Files that describe a data set, as Hugging Face and Kaggle name them.
@@ -65,20 +66,29 @@ pub(super) fn is_project_file(name: &str) -> bool {
 }
 
 /// Selects among the paths below a folder, which are joined by `/`. Subfolders count if they are partitions, or if the folder has no
-/// data of its own. Beside binary files, JSON and plain text describe them.
+/// data of its own. Beside binary files, JSON and plain text describe them. Beside any other table, a spreadsheet is a copy or a description.
 pub(super) fn select(mut paths: Vec<String>) -> Selection {
     let format = |path: &str| format_of_path(Path::new(path)).map(|(format, _)| format);
     let name = |path: &'_ str| path.rsplit('/').next().unwrap_or_default().to_owned();
+    // Excel marks an open workbook by a file beside it.
+    let is_sheet = |path: &str| Sheet::is_file(Path::new(path)) && !name(path).starts_with("~$");
     paths.retain(|path| {
-        format(path).is_some() && !path.split('/').any(is_hidden) && !is_description(&name(path))
+        (format(path).is_some() || is_sheet(path))
+            && !path.split('/').any(is_hidden)
+            && !is_description(&name(path))
     });
     paths.sort_by_cached_key(|path| natural_key(path));
     let has_binary = paths
         .iter()
         .any(|path| format(path).is_some_and(|format| BINARY_FORMATS.contains(&format)));
-    let has_other_than_text = paths.iter().any(|path| !path.ends_with(".txt"));
+    let has_other_than_text = paths
+        .iter()
+        .any(|path| !path.ends_with(".txt") && !is_sheet(path));
+    let has_other_than_sheets = paths.iter().any(|path| !is_sheet(path));
     let is_aside = |path: &String| {
-        (has_binary && path.ends_with(".json")) || (has_other_than_text && path.ends_with(".txt"))
+        (has_binary && path.ends_with(".json"))
+            || (has_other_than_text && path.ends_with(".txt"))
+            || (has_other_than_sheets && is_sheet(path))
     };
     let (mut skipped, paths): (Vec<String>, Vec<String>) = paths.into_iter().partition(is_aside);
     let has_own_data = paths.iter().any(|path| !path.contains('/'));
@@ -169,6 +179,8 @@ mod tests {
                 "p-2.csv p-10.csv",
             ),
             ("a.txt b.txt README.txt", "a.txt b.txt"),
+            ("a.xlsx ~$a.xlsx b.ods", "a.xlsx b.ods"),
+            ("a.xlsx a.csv", "a.csv"),
             ("a.json old/a.json y=1/b.json", "a.json y=1/b.json"),
             (
                 "README.md info.json data/train-0.parquet _temporary/0.parquet",

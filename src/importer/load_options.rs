@@ -114,6 +114,10 @@ impl LoadOptions<'_> {
             None => (self.args.schema.clone(), Value::Null),
         };
         let flag = |is_flag_given: bool| is_flag_given.then(|| "true".to_owned());
+        let is_sheet = input.is_some_and(Input::is_sheet);
+        // The text of a sheet is of our own making.
+        let unless_sheet =
+            |given: &Option<String>, own: &str| is_sheet.then(|| own.to_owned()).or(given.clone());
         let single_values = [
             ("format", input.map(|input| input.format.clone())),
             ("on_error", Some(self.args.on_error.clone())),
@@ -127,14 +131,14 @@ impl LoadOptions<'_> {
             ),
             ("schema", schema),
             ("distance_metric", self.args.distance_metric.clone()),
-            ("encoding", self.args.encoding.clone()),
+            ("encoding", unless_sheet(&self.args.encoding, "utf-8")),
             ("decimal", self.args.tables.decimal.clone()),
             ("dates", self.args.tables.dates.clone()),
             (
                 "header",
                 self.args.tables.no_header.then(|| "false".to_owned()),
             ),
-            ("quoting", self.args.tables.quoting.clone()),
+            ("quoting", unless_sheet(&self.args.tables.quoting, "double")),
             ("path", self.args.tables.path.clone()),
             ("long_text", self.args.tables.long_text.clone()),
             ("dry_run", flag(self.args.dry_run)),

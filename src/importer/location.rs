@@ -1,6 +1,6 @@
 //! The places that files are read from: the local disk, the web and object stores.
 
-use std::io;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::store::Bucket;
+use crate::types::lock::Mutex;
 
 pub(super) const STDIN: &str = "/dev/stdin";
 /// Bytes read and sent per frame.
@@ -29,6 +30,12 @@ pub(super) enum Location {
         bucket: Arc<dyn Bucket>,
         key: String,
         size_bytes: u64,
+    },
+    /// A sheet of a spreadsheet, as CSV in a temporary file.
+    Sheet {
+        csv: Arc<Mutex<std::fs::File>>,
+        size_bytes: u64,
+        version: String,
     },
 }
 
@@ -56,6 +63,15 @@ impl Location {
                 stream: ranges(Arc::clone(bucket), key.as_str().into(), *size_bytes),
                 size_bytes: Some(*size_bytes),
                 version: Some(format!("{} {key} {size_bytes}", bucket.url())),
+            }),
+            Self::Sheet {
+                csv,
+                size_bytes,
+                version,
+            } => Ok(Content {
+                stream: frames(Arc::clone(csv), *size_bytes),
+                size_bytes: Some(*size_bytes),
+                version: Some(version.clone()),
             }),
         }
     }
@@ -118,7 +134,6 @@ async fn open_file(path: &Path) -> io::Result<Content> {
 async fn open_path(path: &Path) -> io::Result<File> {
     #[cfg(windows)]
     if path == Path::new(STDIN) {
-        use std::io::Seek;
         use std::os::windows::io::AsHandle;
         let mut file = std::fs::File::from(io::stdin().as_handle().try_clone_to_owned()?);
         // A retry reads a redirected file from its start.
@@ -160,6 +175,18 @@ async fn download(client: &reqwest::Client, url: &url::Url) -> Result<Content> {
             .boxed(),
         size_bytes,
     })
+}
+
+/// Reads a file that has no name, and that an earlier stream may still be reading.
+fn frames(file: Arc<Mutex<std::fs::File>>, size_bytes: u64) -> ByteStream {
+    let read_frame = move |start: u64| {
+        let mut frame = vec![0; FRAME_BYTES.min((size_bytes - start) as usize)];
+        let mut file = file.lock();
+        file.seek(SeekFrom::Start(start))?;
+        file.read_exact(&mut frame)?;
+        Ok(frame.into())
+    };
+    stream::iter((0..size_bytes).step_by(FRAME_BYTES).map(read_frame)).boxed()
 }
 
 fn ranges(bucket: Arc<dyn Bucket>, key: Arc<str>, size_bytes: u64) -> ByteStream {

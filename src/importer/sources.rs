@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
-use super::arguments::ImportArgs;
+use super::context::Context;
+use super::git::Worktrees;
 use super::path_text::{from_text, to_text};
 use super::text_files::TextFiles;
+use super::walk::Scope;
 use crate::error::{Error, Result};
 
 /// The chunks that a namespace holds of one source.
@@ -49,6 +51,8 @@ pub(super) struct Sources {
     pub(super) doubtful: Vec<String>,
     /// The files that a copy of their folder lacks, while they are still in the original.
     pub(super) elsewhere: Vec<String>,
+    /// The files of a watched folder that is empty, as the place of a disk is while the disk is not mounted.
+    pub(super) unmounted: Vec<String>,
     /// Further sources of the imported files.
     pub(super) duplicates: Vec<String>,
 }
@@ -61,6 +65,8 @@ pub(super) struct Matcher<'a> {
     is_moved: bool,
     /// Whether any file that is gone counts as missing: a branch begins with the files of another.
     covers_all: bool,
+    /// The watched folders that are empty.
+    empty_scopes: Vec<&'a Scope>,
     /// Tells whether a file has the chunks that are stored for a source.
     is_unchanged: &'a dyn Fn(&str, &Path) -> bool,
     /// The files as typed, by their paths without links.
@@ -84,12 +90,17 @@ impl<'a> Matcher<'a> {
     /// Errors: `Unavailable` if the current folder is gone.
     pub(super) fn new(
         files: &'a TextFiles,
-        args: &ImportArgs,
+        Context { args, root, .. }: Context<'_>,
         is_unchanged: &'a dyn Fn(&str, &Path) -> bool,
     ) -> Result<Self> {
-        let current_folder = std::env::current_dir().map_err(|error| {
+        let current_folder = root.map_or_else(std::env::current_dir, |root| Ok(root.to_owned()));
+        let current_folder = current_folder.map_err(|error| {
             Error::unavailable("the current folder cannot be read").with_source(error)
         })?;
+        let watched_scopes = files
+            .scopes
+            .iter()
+            .filter(|_| args.documents.watch && !args.documents.git);
         let mut typed_paths: BTreeMap<PathBuf, &Path> = BTreeMap::new();
         for path in &files.paths {
             let earlier_path = typed_paths.entry(real_path(path)).or_insert(path);
@@ -102,18 +113,27 @@ impl<'a> Matcher<'a> {
             current_folder,
             is_moved: args.documents.moved,
             covers_all: args.documents.git,
+            empty_scopes: watched_scopes.filter(|scope| scope.is_empty()).collect(),
             is_unchanged,
             typed_paths,
         })
     }
 
     /// Blocks. Errors: `InvalidRequest` if a new file would take the source of another.
-    pub(super) fn pair(&self, stored_files: &StoredFiles) -> Result<Sources> {
+    pub(super) fn pair(
+        &self,
+        stored_files: &StoredFiles,
+        worktrees: &Worktrees,
+    ) -> Result<Sources> {
+        let mut foreign_sources = Vec::new();
         let mut groups: BTreeMap<Option<&str>, BTreeSet<&str>> = BTreeMap::new();
         // The folder that each source starts from, if that is known.
         let mut bases: BTreeMap<&str, PathBuf> = BTreeMap::new();
         for (source, file) in stored_files {
-            if from_text(source).is_absolute() {
+            let root = file.root.as_deref().map(from_text).unwrap_or_default();
+            if worktrees.is_in_another(&real_path(&root.join(from_text(source)))) {
+                foreign_sources.push(source.clone());
+            } else if from_text(source).is_absolute() {
                 bases.insert(source, PathBuf::new());
             } else {
                 groups
@@ -151,6 +171,9 @@ impl<'a> Matcher<'a> {
                 ),
                 Some(_) => sources.duplicates.push((*source).to_owned()),
                 None if self.is_excluded(&path) => sources.excluded.push((*source).to_owned()),
+                None if self.empty_scopes.iter().any(|scope| scope.covers(&path)) => {
+                    sources.unmounted.push((*source).to_owned());
+                }
                 None if is_gone(&path) && (self.covers_all || self.is_covered(&path)) => {
                     let root = stored_files[*source].root.as_deref();
                     let is_in_root =
@@ -169,6 +192,9 @@ impl<'a> Matcher<'a> {
             sources.set_root(&source, &self.current_folder);
             sources.files.insert(source, typed.to_owned());
         }
+        // A file of this worktree may have taken over the source.
+        foreign_sources.retain(|source| !sources.files.contains_key(source));
+        sources.missing.extend(foreign_sources);
         sources
             .doubtful
             .retain(|source| !sources.roots.contains_key(source));

@@ -99,6 +99,12 @@ impl<'a> Notes<'a> {
         if args.documents.prune && files.scopes.is_empty() {
             self.tell("--prune found nothing to look through: name a folder, or put the pattern in quotes");
         }
+        if !sources.unmounted.is_empty() {
+            self.tell(&format!(
+                "kept the files of a folder that is empty, since its disk may not be mounted; if they are gone, import once with --prune: {}",
+                enumerate(sources.unmounted.iter())
+            ));
+        }
         if !sources.elsewhere.is_empty() {
             self.tell(&format!(
                 "--prune kept files that are not here, but still in the folder that they were imported from: {}",

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use elacsym_api::import::format_of_path;
-use elacsym_documents::DocumentKind;
+use elacsym_documents::{DocumentKind, Sheet};
 
 use super::arguments::ImportArgs;
 use super::listing::{is_project_file, select};
@@ -32,7 +32,7 @@ pub(super) struct TextFiles {
     pub(super) excluded: BTreeSet<PathBuf>,
     /// The lines that tell what was left out.
     pub(super) notes: Vec<String>,
-    /// The number of files that no reader takes, or that `--include` does not name.
+    /// The number of files that no reader takes, that `--include` does not name, or that git ignores.
     pub(super) n_unknown: usize,
 }
 
@@ -47,6 +47,15 @@ fn is_description(path: &Path) -> bool {
 
 fn is_prose(path: &Path) -> bool {
     DocumentKind::of(path).is_some_and(DocumentKind::is_prose)
+}
+
+/// The reason to leave out a file that is no document.
+fn oddity_of(path: &Path) -> Oddity {
+    if format_of_path(path).is_some() || Sheet::is_file(path) {
+        Oddity::Table
+    } else {
+        Oddity::UnknownFormat
+    }
 }
 
 /// Whether a file has a zero byte, and is not UTF-16. One that cannot be read is reported when its turn comes.
@@ -108,7 +117,7 @@ impl TextFiles {
             for path in
                 tables.extract_if(.., |path| path.is_file() && format_of_path(path).is_none())
             {
-                named.note(Oddity::UnknownFormat, path.to_owned());
+                named.note(oddity_of(path), path.to_owned());
             }
         }
         found.notes.extend(named.notes());
@@ -195,24 +204,28 @@ impl Finder<'_> {
                     self.found.paths.push(label)
                 }
                 _ if is_any_text => walk.note(Oddity::Binary, label),
-                _ if format_of_path(&path).is_some() => walk.note(Oddity::Table, label),
-                _ => walk.note(Oddity::UnknownFormat, label),
+                _ => walk.note(oddity_of(&path), label),
             }
         }
-        let left_out = |oddities: [Oddity; 3]| {
+        let left_out = |oddities: &'static [Oddity]| {
             oddities
-                .into_iter()
-                .filter_map(|oddity| walk.oddities.get(&oddity))
+                .iter()
+                .filter_map(|oddity| walk.oddities.get(oddity))
                 .flatten()
         };
         let real_folder = scope.real_folder().unwrap_or_default();
-        let excluded = left_out([Oddity::Ignored, Oddity::Generated, Oddity::Excluded])
+        let excluded = left_out(&[Oddity::Ignored, Oddity::Generated, Oddity::Excluded])
             .filter_map(|label| label.strip_prefix(&scope.folder).ok());
         self.found
             .excluded
             .extend(excluded.map(|path| real_folder.join(path)));
-        self.found.n_unknown +=
-            left_out([Oddity::UnknownFormat, Oddity::Binary, Oddity::NotIncluded]).count();
+        self.found.n_unknown += left_out(&[
+            Oddity::UnknownFormat,
+            Oddity::Binary,
+            Oddity::NotIncluded,
+            Oddity::Ignored,
+        ])
+        .count();
         self.found.notes.extend(walk.notes());
         self.found.scopes.push(scope);
         Ok(true)
@@ -248,6 +261,10 @@ impl Finder<'_> {
         let documents = files
             .iter()
             .filter(|path| self.is_document(path) && format_of_path(path).is_none());
+        // Many a folder of documents has a spreadsheet among them.
+        if !tables.is_empty() && tables.iter().all(|path| Sheet::is_file(path)) {
+            return Ok(documents.clone().any(|path| !is_description(path)));
+        }
         if tables.is_empty() {
             return Ok(documents.count() > 0
                 || (!scope.is_pattern
@@ -260,11 +277,7 @@ impl Finder<'_> {
                 .filter_map(|path| scope.folder.join(path).metadata().ok());
             sizes.map(|metadata| metadata.len()).sum::<u64>()
         };
-        let may_be_documents = is_embedded || tables.iter().all(|path| is_prose(path));
-        if may_be_documents
-            && documents.len() > tables.len()
-            && weight(&documents) > weight(&tables)
-        {
+        if documents.len() > tables.len() && weight(&documents) > weight(&tables) {
             return Ok(true);
         }
         if tables.iter().all(|path| is_prose(path)) {

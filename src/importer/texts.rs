@@ -2,12 +2,11 @@
 //!
 //! The namespace is the only record of earlier imports: a file is current if all its chunks, and no others, have its digest.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use elacsym_api::import::ImportOptions;
 use elacsym_api::wire::namespace::embeddings::ModelInput;
-use elacsym_documents::chunks::{ChunkSizes, Chunker, Document, row};
+use elacsym_documents::chunks::{ChunkSizes, Chunker, row};
 use elacsym_documents::{DocumentKind, DocumentReader};
 use tokio::task::block_in_place;
 
@@ -15,13 +14,15 @@ use super::attributes::Attributes;
 use super::context::Context;
 use super::destination::Destination;
 use super::events::{RunningWork, Work};
+use super::git::Worktrees;
+use super::read_ahead::{Outcome, ReadAhead};
 use super::sources::{Matcher, Sources, StoredFile, StoredFiles};
 use super::summary::{Notes, Summary};
 use super::text_files::TextFiles;
 use super::versions::{Stamp, Versions};
 use super::writer::Writer;
 use crate::error::{Error, ErrorKind, Result};
-use crate::models::{InputGauge, UnreadTexts};
+use crate::models::{InputGauge, InputLimits, UnreadTexts};
 use crate::types::NamespaceName;
 use elacsym_api::files::language::TextSample;
 use elacsym_api::files::text::Text;
@@ -35,6 +36,10 @@ pub(super) struct Importer<'a> {
     sizes: ChunkSizes,
     /// With the name of its model.
     chunker: Option<(Option<String>, Chunker)>,
+    /// Whether that model runs in the server.
+    is_model_local: bool,
+    /// The worktrees of the repository that `--git` follows.
+    pub(super) worktrees: Worktrees,
     versions: Versions,
     pub(super) notes: Notes<'a>,
 }
@@ -45,8 +50,7 @@ struct Pass<'a> {
     reader: DocumentReader,
     model: Option<String>,
     stored_files: StoredFiles,
-    /// The documents that were read for the sample, with their digests.
-    read_ahead: BTreeMap<&'a Path, Result<(Document, String)>>,
+    read_ahead: ReadAhead,
     unread: UnreadTexts,
     summary: Summary,
 }
@@ -64,6 +68,8 @@ impl<'a> Importer<'a> {
             context,
             sizes: sizes.map_err(|error| error.within("--chunk-overlap"))?,
             chunker: None,
+            is_model_local: false,
+            worktrees: Worktrees::default(),
             versions: Versions::default(),
             notes: Notes::new(context.observer),
         })
@@ -90,12 +96,13 @@ impl<'a> Importer<'a> {
         )?);
         let mut attributes = Attributes::new(destination, args)?;
         let mut writer = Writer::new(self.context, destination);
+        let reader = args.reader(&self.context.process.reader_command, files.is_single());
         let mut pass = Pass {
             files,
-            reader: args.reader(&self.context.process.reader_command, files.is_single()),
+            read_ahead: ReadAhead::new(&reader),
+            reader,
             model: attributes.model(),
             stored_files: writer.stored_files().await?,
-            read_ahead: BTreeMap::new(),
             unread: UnreadTexts::default(),
             summary: Summary::default(),
         };
@@ -111,24 +118,31 @@ impl<'a> Importer<'a> {
         }
         let due_files =
             block_in_place(|| self.find_due_files(&mut pass, &sources, &mut attributes));
+        let due_paths = Vec::from_iter(due_files.iter().map(|(_, path)| path.as_path()));
         if attributes.needs_analysis() {
-            let note =
-                attributes.choose_analysis(&block_in_place(|| self.sample(&mut pass, &due_files)));
+            let note = attributes.choose_analysis(&self.sample(&mut pass, &due_paths).await);
             if !due_files.is_empty() {
                 self.notes.tell_language(&note);
             }
         }
-        writer.declare(attributes.declarations()).await?;
+        let defers_vectors = !due_files.is_empty() && writer.may_defer_vectors() && {
+            self.chunker(writer.name(), pass.model.as_deref()).await?;
+            self.is_model_local
+        };
+        writer
+            .declare(attributes.declarations(), defers_vectors)
+            .await?;
         writer.update_roots(&sources, &pass.stored_files).await?;
         let work = RunningWork::begin(
             self.context.observer,
             Work::Documents(due_files.len() as u64),
         );
-        for (n_done, (source, path)) in (0..).zip(due_files) {
-            work.update(n_done, pass.summary.chunks_written);
+        for (n_done, (source, path)) in due_files.into_iter().enumerate() {
+            work.update(n_done as u64, pass.summary.chunks_written);
+            let outcome = self.read(&mut pass, &due_paths[n_done..]).await;
             self.import_file(
                 &mut pass,
-                (source, path),
+                (source, path, outcome),
                 sources.roots.get(source),
                 &attributes,
                 &mut writer,
@@ -181,7 +195,8 @@ impl<'a> Importer<'a> {
             stored_file
                 .is_some_and(|(stored, content)| stored.is_current(&self.versions.digest(&content)))
         };
-        Matcher::new(pass.files, self.context.args, &is_unchanged)?.pair(&pass.stored_files)
+        Matcher::new(pass.files, self.context, &is_unchanged)?
+            .pair(&pass.stored_files, &self.worktrees)
     }
 
     /// Counts the files that need no work, and returns the others, whose front matter it adds to the attributes.
@@ -230,12 +245,14 @@ impl<'a> Importer<'a> {
         due_files
     }
 
-    fn sample<'p>(&mut self, pass: &mut Pass<'p>, files: &[(&String, &'p PathBuf)]) -> TextSample {
+    async fn sample(&mut self, pass: &mut Pass<'_>, files: &[&Path]) -> TextSample {
         let (mut sample, chunker) = (TextSample::default(), Chunker::new(self.sizes, None));
-        for (_, path) in files.iter().step_by(files.len() / SAMPLED_FILES + 1) {
-            let outcome = self.read(&pass.reader, path);
+        let sampled = files.iter().step_by(files.len() / SAMPLED_FILES + 1);
+        let sampled = Vec::from_iter(sampled.copied());
+        for (number, path) in sampled.iter().enumerate() {
+            let outcome = self.read(pass, &sampled[number..]).await;
             if let Ok((document, _)) = &outcome {
-                let chunks = chunker.cut(document);
+                let chunks = block_in_place(|| chunker.cut(document));
                 let step = chunks
                     .len()
                     .div_ceil(SAMPLED_FILES.div_ceil(files.len()))
@@ -247,32 +264,34 @@ impl<'a> Importer<'a> {
                     .step_by(step)
                     .for_each(|chunk| sample.add(&chunk.text));
             }
-            pass.read_ahead.insert(path, outcome);
+            pass.read_ahead.put_back(path, outcome);
         }
         sample
     }
 
-    fn read(&mut self, reader: &DocumentReader, path: &Path) -> Result<(Document, String)> {
-        let (content, digest) = self.versions.open(reader, path)?;
-        if let Some(encoding) = content.encoding {
-            self.notes.tell(&format!(
-                "`{}` was read as {encoding} (--encoding)",
-                path.display()
-            ));
-        }
-        Ok((reader.read(content)?, digest))
+    /// Returns the first of `paths`, whose others are needed next.
+    async fn read(&mut self, pass: &mut Pass<'_>, paths: &[&Path]) -> Outcome {
+        let open = |reader: &DocumentReader, path: &Path| {
+            let (content, digest) = self.versions.open(reader, path)?;
+            if let Some(encoding) = content.encoding {
+                self.notes.tell(&format!(
+                    "`{}` was read as {encoding} (--encoding)",
+                    path.display()
+                ));
+            }
+            Ok((content, digest))
+        };
+        pass.read_ahead.take(paths, open).await
     }
 
     async fn import_file(
         &mut self,
         pass: &mut Pass<'_>,
-        (source, path): (&str, &Path),
+        (source, path, outcome): (&str, &Path, Outcome),
         root: Option<&String>,
         attributes: &Attributes<'_>,
         writer: &mut Writer<'_>,
     ) -> Result<()> {
-        let outcome = (pass.read_ahead.remove(path))
-            .unwrap_or_else(|| block_in_place(|| self.read(&pass.reader, path)));
         let stored_file = pass.stored_files.get(source);
         let (document, digest) = match outcome {
             Ok(outcome) => outcome,
@@ -359,7 +378,11 @@ impl<'a> Importer<'a> {
         };
         let namespace = self.context.client.with_retries().namespace(name);
         match namespace.model_input::<ModelInput>(model).await {
-            Ok(input) => block_in_place(|| InputGauge::new(input.into())).map(Some),
+            Ok(input) => {
+                let limits = InputLimits::from(input);
+                self.is_model_local = limits.tokens.is_some();
+                block_in_place(|| InputGauge::new(limits)).map(Some)
+            }
             Err(error) if error.kind() == ErrorKind::NotFound || self.context.args.dry_run => {
                 self.notes.tell(&format!(
                     "chunks may be too long for `{model}`, whose limits are unknown: {}",

@@ -12,7 +12,7 @@ use crate::runtime::SystemClock;
 use crate::types::Clock;
 
 /// Changes whenever the same file and options give other chunks, so that the next import cuts it again.
-const CHUNKING_VERSION: u32 = 2;
+const CHUNKING_VERSION: u32 = 3;
 /// The coarsest step of a file system's times, milliseconds.
 const TIME_STEP_MS: i64 = 2_000;
 

@@ -157,6 +157,12 @@ impl Scope {
         Path::new(".").join(&self.folder).canonicalize().ok()
     }
 
+    /// Whether the folder has no entry at all.
+    pub(super) fn is_empty(&self) -> bool {
+        let entries = self.real_folder().and_then(|folder| folder.read_dir().ok());
+        entries.is_some_and(|mut entries| entries.next().is_none())
+    }
+
     /// Whether a file at this absolute path would be found, if it existed.
     pub(super) fn covers(&self, path: &Path) -> bool {
         let Some(real_folder) = self.real_folder() else {

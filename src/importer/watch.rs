@@ -8,11 +8,12 @@ use serde_json::Value;
 use tokio::task::block_in_place;
 
 use super::arguments::ImportArgs;
+use super::backfill::Backfill;
 use super::context::Context;
 use super::destination::{Destination, stored_schema};
 use super::events::Event;
 use super::flags;
-use super::git::{self, Checkout};
+use super::git::{self, Checkout, Worktrees};
 use super::summary::Summary;
 use super::text_files::TextFiles;
 use super::texts::Importer;
@@ -45,6 +46,7 @@ struct Follower<'a> {
     importer: Importer<'a>,
     /// The passes in a row that have left their deletes to the next.
     n_deferrals: u32,
+    backfill: Option<Backfill<'a>>,
 }
 
 /// The places to look at.
@@ -98,6 +100,7 @@ pub(super) async fn follow(
         name,
         importer: Importer::new(context)?,
         n_deferrals: 0,
+        backfill: None,
     };
     let repository = match arguments.first() {
         Some(argument) if args.documents.git => Some(git::repository_of(argument)?),
@@ -113,6 +116,7 @@ pub(super) async fn follow(
     let (summary, namespace, _) = follower.pass(&files, &seen, places).await?;
     observer.tell(Event::PassEnded(&namespace, &summary));
     if !args.documents.watch {
+        Backfill::wait(context, &namespace).await?;
         return summary.failure.map_or(Ok(()), Err);
     }
     summary
@@ -122,8 +126,10 @@ pub(super) async fn follow(
     is_due |= summary.has_put_off_deletes;
     let (clock, mut pause_ms, mut n_changes, mut last_error) =
         (SystemClock::default(), PAUSE_MS_MIN, 0, None);
+    follower.find_backfill(&namespace).await;
     loop {
         sleep_ms(pause_ms).await;
+        follower.look_at_backfill().await;
         let began_ms = clock.monotonic_ms();
         let found = block_in_place(|| look(places, false));
         pause_ms = PAUSE_MS_MIN.max(PAUSE_FACTOR * (clock.monotonic_ms() - began_ms));
@@ -145,6 +151,7 @@ pub(super) async fn follow(
                 is_due |= summary.has_put_off_deletes;
                 if last_error.take().is_some() || summary.has_changes() || has_switched {
                     observer.tell(Event::PassEnded(&namespace, &summary));
+                    follower.find_backfill(&namespace).await;
                 }
             }
             Err(error) => {
@@ -169,6 +176,29 @@ impl Snapshot {
 }
 
 impl Follower<'_> {
+    async fn find_backfill(&mut self, name: &NamespaceName) {
+        // The progress of the last one ends before that of the next begins.
+        self.backfill = None;
+        match Backfill::find(self.context, name).await {
+            Ok(backfill) => self.backfill = backfill,
+            Err(error) => self.context.observer.tell(Event::PassFailed(&error)),
+        }
+    }
+
+    async fn look_at_backfill(&mut self) {
+        let Some(mut backfill) = self.backfill.take() else {
+            return;
+        };
+        match backfill.is_running().await {
+            Ok(false) => {}
+            Err(error) if error.kind() == ErrorKind::InvalidRequest => {
+                self.context.observer.tell(Event::PassFailed(&error))
+            }
+            // A server that is down goes on when it is back.
+            Ok(true) | Err(_) => self.backfill = Some(backfill),
+        }
+    }
+
     /// Returns the summary, the namespace of the pass, and whether the alias has moved.
     async fn pass(
         &mut self,
@@ -184,6 +214,7 @@ impl Follower<'_> {
             .for_each(|note| self.importer.notes.tell(note));
         let checkout = match places.repository.as_deref().zip(snapshot.branch.as_deref()) {
             Some((repository, branch)) => {
+                self.importer.worktrees = block_in_place(|| Worktrees::of(repository))?;
                 let branches = block_in_place(|| git::branches(repository))?;
                 Some(Checkout::open(client, self.name, branch, &branches).await?)
             }

@@ -33,6 +33,10 @@ pub(super) struct Writer<'a> {
     relatives: Vec<Namespace>,
     text_attribute: &'a str,
     schema: Map<String, Value>,
+    /// The declaration of the model, while the chunks are written without it.
+    deferred_embedding: Option<Value>,
+    /// Whether any chunk was written.
+    has_written: bool,
     stored_schema: &'a Value,
     context: Context<'a>,
     vectors: Option<StoredVectors<'a>>,
@@ -57,6 +61,8 @@ impl<'a> Writer<'a> {
                 .collect(),
             text_attribute: text_attribute(context.args),
             schema: Map::new(),
+            deferred_embedding: None,
+            has_written: false,
             stored_schema: destination.stored_schema,
             context,
             vectors: None,
@@ -69,6 +75,17 @@ impl<'a> Writer<'a> {
 
     pub(super) fn name(&self) -> &NamespaceName {
         self.namespace.name()
+    }
+
+    /// Whether the chunks can be written before the embedding is declared, so that a backfill makes their vectors. A schema or a metric
+    /// may need the vectors from the start.
+    pub(super) fn may_defer_vectors(&self) -> bool {
+        let args = self.context.args;
+        args.embed.is_some()
+            && self.stored_schema[self.text_attribute]["embed"].is_null()
+            && args.schema.is_none()
+            && args.distance_metric.is_none()
+            && !args.dry_run
     }
 
     fn is_embedded(&self) -> bool {
@@ -229,12 +246,19 @@ impl<'a> Writer<'a> {
         self.outdated.clear();
     }
 
-    /// Sends the last rows, and deletes the outdated chunks.
+    /// Sends the last rows, deletes the outdated chunks, and declares a deferred embedding.
     pub(super) async fn finish(&mut self) -> Result<()> {
         for filters in std::mem::take(&mut self.outdated).chunks(CHUNKS_PER_WRITE) {
             self.send(filters).await?;
         }
-        self.send(&[]).await
+        self.send(&[]).await?;
+        if let Some(embedding) = self.deferred_embedding.take()
+            && (self.has_written || self.stored_schema.get("id").is_some())
+        {
+            self.schema[self.text_attribute]["embed"] = embedding;
+            self.namespace.write(&self.declarations()).await?;
+        }
+        Ok(())
     }
 
     /// Sends the collected rows. A write deletes before it upserts, so a chunk that stays is written again.
@@ -265,6 +289,7 @@ impl<'a> Writer<'a> {
                 .await
             {
                 Ok(()) => {
+                    self.has_written = true;
                     self.embedded_rows_max =
                         rows_in_time(piece.len(), clock.monotonic_ms() - began_ms);
                     if rest.is_empty() {
@@ -294,8 +319,18 @@ impl<'a> Writer<'a> {
     }
 
     /// Sets the schema of all writes, and applies the options that concern the whole namespace, even if no file has changed. A dry run only checks them.
-    pub(super) async fn declare(&mut self, schema: Map<String, Value>) -> Result<()> {
+    pub(super) async fn declare(
+        &mut self,
+        schema: Map<String, Value>,
+        defers_vectors: bool,
+    ) -> Result<()> {
         self.schema = schema;
+        if defers_vectors
+            && let Some(Value::Object(options)) = self.schema.get_mut(self.text_attribute)
+        {
+            self.deferred_embedding = options.remove("embed");
+            return Ok(());
+        }
         let (args, stored_text) = (self.context.args, &self.stored_schema[self.text_attribute]);
         let starts_embedding =
             args.embed.is_some() && !stored_text.is_null() && stored_text["embed"].is_null();

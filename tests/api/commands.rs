@@ -13,11 +13,15 @@ mod lines;
 mod locations;
 mod options;
 mod own_router;
+#[cfg(feature = "documents")]
+mod reading;
 mod relevance;
 mod round_trips;
 #[cfg(feature = "documents")]
 mod samples;
 mod sources;
+#[cfg(feature = "documents")]
+mod spreadsheets;
 mod tables;
 mod tenants;
 mod texts;

@@ -189,7 +189,7 @@ def test_folder_is_imported_followed_and_answers_with_the_best_chunks_of_each_fi
         way = StdioServerParameters(command=BINARY, args=arguments, env={"XDG_CACHE_HOME": str(tmp_path / "cache")})
         async with Client(way, read_timeout_seconds=60) as client:
             chunks = await wait_for(client, "boat")
-            assert [chunk["source"] for chunk in chunks] == [str(folder.resolve() / "sea.md")] * 3
+            assert [chunk["source"] for chunk in chunks] == ["My notes/sea.md"] * 3
             assert [text.strip() for text in chunks[0]["highlights"]] == ["The boats stay in."]
             assert chunks[0]["line"] % 4 == 1 and "digest" not in chunks[0]
             for name in ("draft.md", "hills.md"):

@@ -47,6 +47,8 @@ def test_failures_and_notes_name_the_file(tmp_path):
         elacsym.Chunker().file(tmp_path / "a.pdf")
     with pytest.raises(FileNotFoundError):
         elacsym.Chunker().file(tmp_path / "c.pdf")
+    with pytest.raises(elacsym.BadRequestError, match="folder"):
+        elacsym.Chunker().file(tmp_path)
     with pytest.warns(UserWarning, match=r"b\.txt: read as windows-1252"):
         assert elacsym.Chunker().file(tmp_path / "b.txt")[0]["text"] == "café"
     assert elacsym.Chunker(convert={"pdf": ["cat"]}).file(tmp_path / "a.pdf")[0]["text"] == PAGE

@@ -146,6 +146,7 @@ def test_files_are_loaded_by_their_names(db, tmp_path):
     [
         ("missing.csv", {}, FileNotFoundError, "missing.csv"),
         (".", {}, IsADirectoryError, "pyarrow.dataset"),
+        (__file__, {}, elacsym.BadRequestError, "Chunker"),
         (b"id\n1\n", {}, TypeError, "found bytes"),
         (VECTORS[0], {}, TypeError, "one vector in each row"),
         ({"id": 1}, {}, TypeError, "rows in a list"),

@@ -10,6 +10,8 @@ const SAMPLE_BYTES_MAX: usize = 32 << 10;
 const VALUE_BYTES_MAX: usize = 1 << 10;
 /// Below it, the detector is guessing. Wrong stems do little harm, since words as they are written rank first.
 const CONFIDENCE_MIN: f64 = 0.5;
+/// The average words of a line from which the lack of stems is worth a note.
+const PROSE_WORDS_MIN: usize = 6;
 /// Characters of the longest term: a SHA-512 digest.
 const TOKEN_LENGTH: u8 = 128;
 
@@ -22,6 +24,8 @@ pub struct TextSample(String);
 pub struct AnalysisChoice {
     detected: Option<Lang>,
     stemmer: Option<Language>,
+    /// Whether the texts are long enough to have a language. Names and codes have none.
+    is_prose: bool,
 }
 
 impl TextSample {
@@ -51,6 +55,7 @@ impl TextSample {
         AnalysisChoice {
             detected,
             stemmer: detected.map_or(fallback, stemmer),
+            is_prose: self.0.split_whitespace().count() >= PROSE_WORDS_MIN * self.0.lines().count(),
         }
     }
 }
@@ -72,18 +77,34 @@ impl AnalysisChoice {
         json!({"language": language, "stemming": self.stemmer.is_some(), "max_token_length": TOKEN_LENGTH})
     }
 
-    /// The note that tells the user of the choice.
-    pub fn note(self, attribute: &str) -> String {
+    /// Tells the user of the choice.
+    pub fn summary(self, attribute: &str) -> String {
         let manner = match (self.detected.map(Lang::eng_name), self.stemmer) {
             (Some(name), Some(_)) => format!(" in {name}, with its stems"),
+            // The search box finds the endings of Hindi without a stemmer.
+            (Some(name), None) if self.detected == Some(Lang::Hin) => format!(" in {name}"),
             (Some(name), None) => format!(" in {name}, without stems"),
             (None, Some(language)) => format!(
-                " with the stems of `{}`, since its language is unclear (`schema`)",
+                " with the stems of `{}`, since its language is unclear",
                 language.name()
             ),
+            (None, None) if self.is_prose => {
+                " without stems, since its language is unclear".to_owned()
+            }
             (None, None) => String::new(),
         };
         format!("`{attribute}` is indexed for full-text search{manner}")
+    }
+
+    /// The summary, and how a load can name a language that is unclear.
+    pub fn note(self, attribute: &str) -> String {
+        let summary = self.summary(attribute);
+        if self.detected.is_some() || (self.stemmer.is_none() && !self.is_prose) {
+            return summary;
+        }
+        let options = json!({"language": "english", "stemming": true});
+        let declaration = json!({attribute: {"type": "string", "full_text_search": options}});
+        format!("{summary}: name the language as in {declaration} (`schema`)")
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod ipc;
 pub mod json;
 pub(crate) mod json_path;
 pub mod language;
+pub(crate) mod lists;
 pub(crate) mod numbers;
 pub(crate) mod pages;
 pub(crate) mod pandas;

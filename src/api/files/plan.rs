@@ -16,7 +16,7 @@ use crate::types::{AttributeType, Language, ScalarType, Timestamp, VectorElement
 /// Minimum length of an inferred vector. Shorter lists are more likely prices or coordinates.
 pub(super) const VECTOR_DIMS_MIN: usize = 8;
 /// Maximum value size for prose to be filterable too: a quarter of the hard limit.
-const FILTERABLE_TEXT_BYTES_MAX: usize = 1_024;
+pub const FILTERABLE_TEXT_BYTES_MAX: usize = 1_024;
 /// Minimum words for a value to count as prose.
 const SENTENCE_WORDS_MIN: usize = 3;
 /// Bytes of the longest text without spaces that people may look for. Longer ones are digests or encoded data.

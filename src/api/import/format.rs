@@ -58,9 +58,16 @@ impl Format {
             | "arrow"
             | "feather" => Ok(Self::Columns),
             other_type => {
+                let is_spreadsheet =
+                    ["xlsx", "ods"].contains(&other_type) || other_type.contains("spreadsheet");
+                let way_out = if is_spreadsheet {
+                    "save the spreadsheet as CSV, or run `elacsym import`"
+                } else {
+                    "or set the format in the query string (`format=csv`)"
+                };
                 let message = format!(
                     "content type: expected application/x-ndjson, application/json, text/csv, application/vnd.apache.parquet or \
-                     application/vnd.apache.arrow.stream, found `{other_type:.100}`; or set the format in the query string (`format=csv`)"
+                     application/vnd.apache.arrow.stream, found `{other_type:.100}`; {way_out}"
                 );
                 Err(Error::new(
                     ErrorKind::InvalidRequest,

@@ -18,6 +18,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::files::Piece;
 use crate::files::columns::Columns;
 use crate::files::declared::TypeCoercion;
+use crate::files::lists::ListAttributes;
 use crate::files::plan::Plan;
 use crate::files::planner::Planner;
 use crate::files::table::Table;
@@ -51,6 +52,7 @@ pub(super) struct Source {
     reshaper: Reshaper,
     named_columns: NamedColumns,
     coercion: TypeCoercion,
+    lists: ListAttributes,
     planner: Planner,
     is_keyed: bool,
     has_small_pieces: bool,
@@ -142,6 +144,7 @@ impl Source {
             piece_lease: Lease::new(budget.clone()),
             budget,
             coercion: TypeCoercion::new(&types).with_texts(&options.schema),
+            lists: ListAttributes::new(&types, options.json_attributes(schema)),
             named_columns: NamedColumns::new(options),
             reshaper: Reshaper::new(options, json_texts),
             planner: Planner::new(schema, &options.schema, options.unfilters_long_text),
@@ -243,6 +246,9 @@ impl Source {
     /// Reshapes a piece and plans its schema. It has left its reader, so this cannot wait for memory and be repeated.
     fn complete(&mut self, mut parsed: ParsedPiece) -> Result<ParsedPiece> {
         let meter = Meter::new(self.budget.clone(), 0, PARSED_BYTES_MAX);
+        if matches!(self.reader, Reader::Json(_)) {
+            meter.charge(self.lists.apply(&mut parsed.piece.documents))?;
+        }
         for document in parsed.piece.documents.chunks_mut(1) {
             meter.charge(self.coercion.apply(document))?;
         }

@@ -14,7 +14,7 @@ use crate::runtime::tasks::Tasks;
 pub struct EmbeddedService {
     service: Service,
     node: Node,
-    _tasks: Tasks,
+    tasks: Tasks,
 }
 
 impl EmbeddedService {
@@ -34,7 +34,7 @@ impl EmbeddedService {
         Ok(Self {
             service: Service::new(service_parts),
             node,
-            _tasks: tasks,
+            tasks,
         })
     }
 
@@ -46,8 +46,19 @@ impl EmbeddedService {
         Ok(Self {
             service: Service::new(ServiceParts::open(&node, &settings).await?),
             node,
-            _tasks: Tasks::default(),
+            tasks: Tasks::default(),
         })
+    }
+
+    /// Lets a short command run the backfills of the namespaces that it opens. Needs a tokio runtime.
+    pub fn start_backfills(&self) {
+        let engine = self.node.engine().clone();
+        self.tasks.spawn(async move {
+            engine
+                .jobs()
+                .run_models_with(ModelLoading::OnFirstUse)
+                .await
+        });
     }
 
     /// The service, which asks for no key.

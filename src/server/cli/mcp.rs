@@ -33,9 +33,12 @@ pub(super) fn mcp(args: &McpArgs) -> Result<()> {
     {
         startup::runtime()?.block_on(startup::check_store_exists(&settings.storage.url))?;
     }
-    with_client_and_service(&target, async |client, service| match service {
-        Some(service) => {
-            let tools = ToolServer::new(service.authenticate(None).await?);
+    with_client_and_service(&target, async |client, bucket| match bucket {
+        Some(bucket) => {
+            if folder.is_some() {
+                bucket.start_backfills();
+            }
+            let tools = ToolServer::new(bucket.service().authenticate(None).await?);
             offer(tools, client, folder.as_ref()).await
         }
         None => offer(Relay(client.clone()), client, folder.as_ref()).await,

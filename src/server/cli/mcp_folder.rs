@@ -1,7 +1,7 @@
 //! A folder of documents behind `elacsym mcp`: its import, and what an assistant is told of that.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Parser;
@@ -24,7 +24,6 @@ use crate::runtime::clock::sleep_ms;
 use crate::types::NamespaceName;
 use crate::types::lock::Mutex;
 
-const IMPORTING: &str = "The folder is still being imported, so documents may be missing. Repeat the call later for all of them.";
 /// The pause before a first import is tried again, milliseconds.
 const RETRY_MS: u64 = 10_000;
 
@@ -39,16 +38,76 @@ struct ImportLine {
 pub(super) struct Folder {
     command: ImportCommand,
     printer: Printer,
+    /// The folder above, from which the sources start, wherever the client has started the command.
+    root: PathBuf,
     instructions: String,
-    /// The warning that goes with every result.
-    warning: Arc<Mutex<Option<String>>>,
+    status: Arc<Mutex<Status>>,
+}
+
+/// The work that results must warn of.
+#[derive(Debug, Default)]
+struct Status {
+    /// Whether the first pass has ended.
+    is_imported: bool,
+    failure: Option<String>,
+    files: Option<Count>,
+    vectors: Option<Count>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Count {
+    n_done: u64,
+    n_total: u64,
+}
+
+type CountField = fn(&mut Status) -> &mut Option<Count>;
+
+/// Keeps one count of a status.
+struct Counter {
+    status: Arc<Mutex<Status>>,
+    count: CountField,
+}
+
+impl Status {
+    fn warning(&self) -> Option<String> {
+        if let Some(cause) = &self.failure {
+            return Some(format!(
+                "The import of the folder has failed. Tell the user: {cause}"
+            ));
+        }
+        let files = self.files.filter(|files| files.n_total > 0);
+        if !self.is_imported || files.is_some() {
+            let counts =
+                files.map(|Count { n_done, n_total }| format!(" ({n_done} of {n_total} files)"));
+            return Some(format!(
+                "The folder is still being imported{}, so documents may be missing. Repeat the call later for all of them.",
+                counts.unwrap_or_default()
+            ));
+        }
+        let Count { n_done, n_total } = self.vectors?;
+        Some(format!(
+            "All documents are found by their words, but only {n_done} of {n_total} chunks by their meaning so far. Repeat the call later for all of them."
+        ))
+    }
+}
+
+impl Progress for Counter {
+    fn update(&self, n_units: u64, _: u64) {
+        if let Some(count) = (self.count)(&mut self.status.lock()) {
+            count.n_done = n_units;
+        }
+    }
+
+    fn end(&self) {
+        *(self.count)(&mut self.status.lock()) = None;
+    }
 }
 
 /// The tools, with what there is to say of a folder.
 pub(super) struct FolderTools<H> {
     tools: H,
     instructions: String,
-    warning: Arc<Mutex<Option<String>>>,
+    status: Arc<Mutex<Status>>,
 }
 
 impl Folder {
@@ -112,7 +171,8 @@ impl Folder {
                 " The namespace `{name}` has the documents of the folder {}, in chunks that name their file and their page or line.",
                 path.display()
             ),
-            warning: Arc::new(Mutex::new(Some(IMPORTING.to_owned()))),
+            root: path.parent().unwrap_or(&path).to_owned(),
+            status: Arc::default(),
         })
     }
 
@@ -120,7 +180,7 @@ impl Folder {
         FolderTools {
             tools,
             instructions: self.instructions.clone(),
-            warning: Arc::clone(&self.warning),
+            status: Arc::clone(&self.status),
         }
     }
 
@@ -129,6 +189,7 @@ impl Folder {
         let process = own_process();
         let import = async || {
             Import::new(&self.command.args)?
+                .with_root(&self.root)
                 .run(client, &process, self)
                 .await
         };
@@ -149,21 +210,29 @@ impl Observer for Folder {
             Event::PassEnded(name, summary) => {
                 // Standard output belongs to the protocol.
                 eprintln!("elacsym: {}", self.printer.summary_line(name, summary));
-                *self.warning.lock() = None;
+                let mut status = self.status.lock();
+                status.is_imported = true;
+                status.failure = None;
             }
             Event::PassFailed(error) => {
                 self.printer.tell(event);
-                let cause = error.chain();
-                *self.warning.lock() = Some(format!(
-                    "The import of the folder has failed. Tell the user: {cause}"
-                ));
+                self.status.lock().failure = Some(error.chain());
             }
             _ => self.printer.tell(event),
         }
     }
 
     fn begin(&self, work: Work<'_>) -> Option<Arc<dyn Progress>> {
-        self.printer.begin(work)
+        let (n_total, count): (u64, CountField) = match work {
+            Work::Documents(n_files) => (n_files, |status| &mut status.files),
+            Work::Vectors(n_chunks) => (n_chunks, |status| &mut status.vectors),
+            Work::File(..) | Work::Points(_) => return None,
+        };
+        *count(&mut self.status.lock()) = Some(Count { n_done: 0, n_total });
+        Some(Arc::new(Counter {
+            status: Arc::clone(&self.status),
+            count,
+        }))
     }
 }
 
@@ -189,7 +258,7 @@ impl<H: ServerHandler> ServerHandler for FolderTools<H> {
         request: CallToolRequestParams,
         context: RequestContext<RoleServer>,
     ) -> Result<CallToolResponse, ErrorData> {
-        let warning = self.warning.lock().clone();
+        let warning = self.status.lock().warning();
         let mut response = self.tools.call_tool(request, context).await?;
         if let (CallToolResponse::Complete(result), Some(warning)) = (&mut response, warning) {
             if let Some(fields) = result
@@ -202,5 +271,25 @@ impl<H: ServerHandler> ServerHandler for FolderTools<H> {
             result.content.push(ContentBlock::text(warning));
         }
         Ok(response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warning_counts_the_files_then_the_vectors_and_ends_with_both() {
+        let count = |n_done, n_total| Some(Count { n_done, n_total });
+        let mut status = Status::default();
+        assert!(status.warning().unwrap().contains("being imported, so"));
+        status.files = count(3, 20);
+        assert!(status.warning().unwrap().contains("(3 of 20 files)"));
+        status.is_imported = true;
+        status.files = count(0, 0);
+        status.vectors = count(64, 420);
+        assert!(status.warning().unwrap().contains("64 of 420 chunks"));
+        status.vectors = None;
+        assert_eq!(status.warning(), None);
     }
 }

@@ -70,7 +70,7 @@ enum Command {
     Serve(serve_args::ServeArgs),
     /// Offer a server, a bucket or a folder of documents to an assistant, by MCP on standard input and output
     Mcp(mcp_args::McpArgs),
-    /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs, and documents such as PDF, Word, HTML, Markdown and source code
+    /// Import files into a namespace: NDJSON, JSON, CSV, TSV, spreadsheets, Parquet, Arrow, .npy, .fvecs, and documents such as PDF, Word, HTML, Markdown and source code
     Import(Box<import::ImportCommand>),
     /// Keep namespaces equal to tables of PostgreSQL: copy them, and then apply each transaction
     #[cfg(feature = "postgres")]
@@ -84,6 +84,7 @@ enum Command {
     /// Export a namespace to a file: NDJSON, CSV or Parquet
     Export(export::ExportCommand),
     /// Search a namespace, and print its rows as JSON or excerpts of its files
+    #[command(alias = "search")]
     Query(query::QueryArgs),
     /// Measure how well searches answer judged questions: nDCG, recall and MRR
     Evaluate(evaluate::EvaluateCommand),

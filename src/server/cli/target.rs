@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use elacsym_api::{EmbeddedService, Service};
+use elacsym_api::EmbeddedService;
 use elacsym_client::{Client, HttpTransport};
 use reqwest::{Certificate, ClientBuilder, Identity};
 
@@ -152,7 +152,7 @@ pub(super) fn with_client<T>(
 /// Like [`with_client`]. If the target is a bucket, the command also gets the service that runs in this process.
 pub(super) fn with_client_and_service<T>(
     target: &TargetArgs,
-    command: impl AsyncFnOnce(&Client, Option<&Service>) -> Result<T>,
+    command: impl AsyncFnOnce(&Client, Option<&EmbeddedService>) -> Result<T>,
 ) -> Result<T> {
     startup::runtime()?.block_on(async {
         let bucket = open_bucket(target).await?;
@@ -161,7 +161,7 @@ pub(super) fn with_client_and_service<T>(
             Some(service) => Client::new(RouterTransport::new(service)),
             None => target.server_client()?,
         };
-        let outcome = command(&client, service).await;
+        let outcome = command(&client, bucket.as_ref()).await;
         if let Some(bucket) = &bucket {
             bucket.close().await;
         }

@@ -204,7 +204,7 @@ fn front_matter_gives_attributes_whose_types_suit_all_files() {
 #[test]
 fn chunks_are_found_by_file_name_heading_and_parts_of_identifiers_and_shown_by_file() {
     let sections = String::from_iter(
-        (0..5).map(|number| format!("## Bed {number}\n\nTurn the heap\x1b[2J.\n\n")),
+        (0..5).map(|number| format!("## Bed {number}\n\nTurn the heap\x07[2J.\n\n")),
     );
     let dir = folder(&[
         ("n/Compost.md", format!("# Garden\n\n{sections}").as_bytes()),

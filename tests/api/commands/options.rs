@@ -23,7 +23,8 @@ const TABLE: &str = "a.csv --embed t";
 const JSON: &str = "a.json --embed t";
 const VECTORS: &str = "a.fvecs";
 
-/// Options, the imports that they change, and a part of what is then printed or stored. All others refuse them.
+/// Options, the imports that they change, and a part of what is then printed or stored. All others refuse them. `spreadsheets.rs` has
+/// the effect of `--sheet`.
 #[rustfmt::skip]
 const EFFECTS: &[(&str, &[&str], &str)] = &[
     ("--chunk-size 10", &[TEXT], r#""chunk":1"#),
@@ -49,6 +50,7 @@ const EFFECTS: &[(&str, &[&str], &str)] = &[
     ("--dates dmy", &[TABLE], "2024-04-03"),
     ("--no-header", &[TABLE], "no column `id`"),
     ("--quoting none", &[TABLE], "quote values"),
+    ("--sheet Stock", &[], ""),
     ("--column n=string", &[TABLE], r#""n":"1.250""#),
 ];
 

@@ -62,7 +62,7 @@ pub(super) fn archive(entries: &[(&str, &str)]) -> Vec<u8> {
     archive.finish().expect("finished").into_inner()
 }
 
-fn relationships(targets: &[(&str, &str)]) -> String {
+pub(super) fn relationships(targets: &[(&str, &str)]) -> String {
     let entry = |((kind, target), id): (&(&str, &str), u32)| {
         format!(r#"<Relationship Id="r{id}" Type="{RELATIONSHIP}/{kind}" Target="{target}"/>"#)
     };
@@ -72,7 +72,7 @@ fn relationships(targets: &[(&str, &str)]) -> String {
     )
 }
 
-fn office_file(main: &str, kind: &str, parts: &[(&str, &str)]) -> Vec<u8> {
+pub(super) fn office_file(main: &str, kind: &str, parts: &[(&str, &str)]) -> Vec<u8> {
     let types = format!(
         r#"<Types xmlns="http://schemas.openxmlformats.org/package/2006/content-types"><Override PartName="/{main}" ContentType="application/vnd.openxmlformats-officedocument.{kind}.main+xml"/></Types>"#
     );
@@ -90,18 +90,23 @@ fn office_file(main: &str, kind: &str, parts: &[(&str, &str)]) -> Vec<u8> {
 }
 
 pub(super) fn docx(body: &str) -> Vec<u8> {
-    let namespace = r#"xmlns:w="http://schemas.openxmlformats.org/wordprocessingml/2006/main""#;
+    docx_with("word/document.xml", body, &[])
+}
+
+/// A Word file whose text is in the part `main`.
+pub(super) fn docx_with(main: &str, body: &str, parts: &[(&str, &str)]) -> Vec<u8> {
+    let namespace = format!(
+        r#"xmlns:w="http://schemas.openxmlformats.org/wordprocessingml/2006/main" xmlns:r="{RELATIONSHIP}""#
+    );
     let document = format!("<w:document {namespace}><w:body>{body}</w:body></w:document>");
     let styles = format!(
         r#"<w:styles {namespace}><w:style w:type="paragraph" w:styleId="Heading1"><w:name w:val="heading 1"/><w:pPr><w:outlineLvl w:val="0"/></w:pPr></w:style></w:styles>"#
     );
+    let own_parts = [(main, document.as_str()), ("word/styles.xml", &styles)];
     office_file(
-        "word/document.xml",
+        main,
         "wordprocessingml.document",
-        &[
-            ("word/document.xml", &document),
-            ("word/styles.xml", &styles),
-        ],
+        &[&own_parts, parts].concat(),
     )
 }
 

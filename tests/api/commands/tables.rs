@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::files::{expect_column, expect_refusal, expect_rows, import_text};
+use super::done;
+use super::files::{
+    expect_column, expect_refusal, expect_rows, folder, import, import_text, rows_of,
+};
 
 fn lines(rows: &Value) -> String {
     rows.as_array()
@@ -232,4 +235,46 @@ fn list_of_lists_is_refused_with_the_ways_out() {
         json!([{"id": 1, "metadata.page": 1}]),
         "",
     );
+}
+
+#[test]
+fn single_value_becomes_a_list_where_its_attribute_has_lists() {
+    let mixed = json!([
+        {"id": 1, "tags": "red", "sizes": [1, 2], "o": {"tags": ["a"]}},
+        {"id": 2, "tags": ["red", "blue"], "sizes": 3, "o": {"tags": "b"}},
+    ]);
+    let lists = json!([
+        {"id": 1, "tags": ["red"], "sizes": [1, 2], "o": {"tags": ["a"]}},
+        {"id": 2, "tags": ["red", "blue"], "sizes": [3], "o": {"tags": ["b"]}},
+    ]);
+    expect_rows("a.json --nested", &lines(&mixed), lists, "");
+
+    let dir = folder(&[
+        ("a.json", br#"{"id": 1, "tags": ["red"], "any": [1]}"#),
+        ("b.json", br#"{"id": 2, "tags": "blue", "any": 2}"#),
+    ]);
+    assert!(
+        import(dir.path(), r#"a.json --schema {"any":"json"}"#).0 && import(dir.path(), "b.json").0
+    );
+    let expected =
+        json!([{"id": 1, "tags": ["red"], "any": [1]}, {"id": 2, "tags": ["blue"], "any": 2}]);
+    assert_eq!(rows_of(dir.path(), &["t"]), expected);
+}
+
+#[test]
+fn text_in_an_unclear_language_gets_a_note_that_says_how_to_name_one() {
+    let (dir, is_done, told) = import_text(
+        "a.csv",
+        "id,keywords / 1,data index radio model status signal / 2,video filter standard total media format",
+    );
+    assert!(
+        is_done && told.contains("its language is unclear") && told.contains("--schema"),
+        "{told}"
+    );
+    let declaration = &told[told.find('{').expect("a schema")..=told.rfind('}').expect("a schema")];
+    done(
+        dir.path(),
+        &["import", "stems", "a.csv", "--schema", declaration],
+    );
+    assert!(done(dir.path(), &["query", "stems", "\"filters\""]).contains("video"));
 }

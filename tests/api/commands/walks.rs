@@ -104,6 +104,8 @@ fn names_that_are_not_utf8_are_read_told_apart_and_pruned() {
             .contains("2 unchanged, 1 removed")
     );
     assert_eq!(stored(dir, "source"), r"n/caf\x5cxe9.md n/caf\xe9.md");
+    // Beside more documents, the table would be left out.
+    std::fs::remove_file(path(b"n/caf\xe9.md")).expect("removed");
     for (name, argument) in [("folder", "n"), ("pattern", "n/*.csv")] {
         super::done(dir, &["import", "-n", name, argument]);
         assert_eq!(rows_of(dir, &[name]), json!([{"id": 1}]));

@@ -224,3 +224,83 @@ fn git_leaves_the_namespaces_and_aliases_that_it_has_not_made() {
     git(dir, "checkout -q -b table");
     assert!(refusal("v").contains("was not made by --git"));
 }
+
+#[test]
+fn worktree_gets_only_the_files_of_its_own_branch() {
+    if !has_git("worktree_gets_only_the_files_of_its_own_branch") {
+        return;
+    }
+    for worktree in ["second", "repo/.trees/second"] {
+        let dir = folder(&[
+            ("repo/a.md", b"Old."),
+            ("repo/b.md", b"Gone."),
+            ("repo/c.md", b"Kept."),
+        ]);
+        let dir = dir.path();
+        for command in ["init -q -b main", "add -A", "commit -q -m first"] {
+            git(dir, command);
+        }
+        done(dir, &["import", "t", "repo", "--git"]);
+        git(dir, &format!("worktree add -q ../{worktree} -b change"));
+        write(dir, &format!("{worktree}/a.md"), "New.");
+        std::fs::remove_file(dir.join(worktree).join("b.md")).expect("removed");
+        done(dir, &["import", "t", worktree, "--git"]);
+        assert_eq!(
+            sorted_texts(dir, "t.change"),
+            ["Kept.", "New."],
+            "{worktree}"
+        );
+        assert_eq!(
+            sorted_texts(dir, "t.main"),
+            ["Gone.", "Kept.", "Old."],
+            "{worktree}"
+        );
+    }
+}
+
+fn sorted_texts(dir: &Path, name: &str) -> Vec<String> {
+    let text = |row: &Value| row["text"].as_str().expect("a text").to_owned();
+    let mut texts = Vec::from_iter(rows(dir, name).0.iter().map(text));
+    texts.sort();
+    texts
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watched_folder_that_is_suddenly_empty_keeps_its_chunks() {
+    let dir = folder(&[("disk/a.md", b"One."), ("disk/sub/b.md", b"Two.")]);
+    let dir = dir.path();
+    let log = std::fs::File::create(dir.join("log")).expect("a file");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
+    command
+        .args("import t disk --watch --storage-url store".split(' '))
+        .current_dir(dir);
+    let _watcher = Watcher(
+        command
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn()
+            .expect("it starts"),
+    );
+    let wait_until = async |is_done: &(dyn Fn() -> bool + Sync)| {
+        for _ in 0..LOOKS_MAX {
+            if is_done() {
+                return;
+            }
+            sleep_ms(100).await;
+        }
+        panic!("{:?}", std::fs::read_to_string(dir.join("log")));
+    };
+    wait_until(&|| sorted_texts(dir, "t").len() == 2).await;
+
+    std::fs::rename(dir.join("disk"), dir.join("away")).expect("moved");
+    std::fs::create_dir(dir.join("disk")).expect("a folder");
+    wait_until(&|| {
+        std::fs::read_to_string(dir.join("log"))
+            .is_ok_and(|told| told.contains("may not be mounted"))
+    })
+    .await;
+    assert_eq!(sorted_texts(dir, "t"), ["One.", "Two."]);
+
+    std::fs::rename(dir.join("away/a.md"), dir.join("disk/a.md")).expect("moved");
+    wait_until(&|| sorted_texts(dir, "t") == ["One."]).await;
+}

@@ -77,3 +77,44 @@ fn import_cuts_chunks_that_fit_the_tokens_of_the_model() {
     lengths.sort_unstable();
     assert_eq!(lengths, [1, 5, 7, 7, 7, 7, 7]);
 }
+
+#[test]
+fn words_of_a_folder_are_committed_before_a_local_model_embeds_them() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    in_folder(&dir.join("model"), &files(graph(&TABLE, 2)));
+    let settings = format!("[[models]]\nname = '{NAME}'\napi = 'local'\npath = 'model'\ndims = 2");
+    for (name, text) in [
+        ("e.toml", settings.as_str()),
+        ("a.md", "boat sea"),
+        ("b.md", "hill"),
+    ] {
+        std::fs::write(dir.join(name), text).expect("written");
+    }
+    let run = |arguments: &str| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_elacsym"));
+        command
+            .args(arguments.split(' '))
+            .args(["--config", "e.toml"]);
+        let output = command.current_dir(dir).output().expect("it starts");
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        assert!(output.status.success(), "{arguments}: {printed}");
+        printed
+    };
+    let import = format!("import t a.md b.md --embed text --model {NAME}");
+    let told = run(&import);
+    assert!(
+        told.contains("all words are searchable; chunks that are now being embedded: 2"),
+        "{told}"
+    );
+    assert_eq!(run("export t").matches("\"embed_text\":[").count(), 2);
+
+    // Once the namespace has its model, a changed file gets its vectors with its words.
+    std::fs::write(dir.join("b.md"), "hill sea").expect("written");
+    let told = run(&import);
+    assert!(
+        told.contains("1 changed, 1 unchanged") && !told.contains("being embedded"),
+        "{told}"
+    );
+    assert_eq!(run("export t").matches("\"embed_text\":[").count(), 2);
+}

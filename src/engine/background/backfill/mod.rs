@@ -43,8 +43,9 @@ impl Jobs {
         self.run_models_with(ModelLoading::AtStart).await;
     }
 
+    /// Like [`Self::run_models`], with a choice of when local models are loaded.
     #[boxed]
-    pub(super) async fn run_models_with(&self, loading: ModelLoading) {
+    pub async fn run_models_with(&self, loading: ModelLoading) {
         if !self.shared.models.is_empty() {
             let load = async {
                 if loading == ModelLoading::AtStart {

@@ -10,7 +10,7 @@ from typing import Any
 
 from . import _dates, _native, _requests, _tables
 from ._columns import Declarations
-from ._errors import APIStatusError, NotFoundError
+from ._errors import APIStatusError, BadRequestError, NotFoundError
 from ._progress import ProgressLine
 from ._values import to_json
 
@@ -92,6 +92,15 @@ def chunk_batches(chunks: Iterable[object], declarations: Declarations, first_id
             yield batch
 
 
+def unknown_format(path: str) -> BadRequestError:
+    message = (
+        f"{path}: expected a table in NDJSON, JSON, CSV, TSV, Parquet, Arrow or NumPy, or a `format` that names one. "
+        "For a document such as a PDF, load the chunks of `elacsym.Chunker().file(path)`; "
+        "for a spreadsheet, load `pandas.read_excel(path)` or run `elacsym import`"
+    )
+    return BadRequestError(400, {"error": message, "type": "unsupported_format"})
+
+
 def files(data: Any, options: Mapping[str, Any]) -> Iterator[File]:
     """Splits data into the files to import."""
     if isinstance(data, str | os.PathLike):
@@ -100,6 +109,8 @@ def files(data: Any, options: Mapping[str, Any]) -> Iterator[File]:
             advice = "pass `pyarrow.dataset.dataset(path)`, or run `elacsym import`"
             raise IsADirectoryError(f"expected a file, found the folder {path}: {advice}")
         format, compression = _native.format_of_path(path) or (None, None)
+        if not format and not options.get("format") and os.path.exists(path):
+            raise unknown_format(path)
         yield File(format, file_frames(path), compression)
         return
     is_whole = _tables.is_table(data) or _tables.is_matrix(data) or isinstance(data, Mapping)

@@ -3,7 +3,7 @@
 use crate::error::Error;
 
 /// The parameters that messages name, and their flags.
-const FLAGS: [(&str, &str); 21] = [
+const FLAGS: [(&str, &str); 22] = [
     ("column", "--column"),
     ("convert", "--convert"),
     ("dates", "--dates"),
@@ -23,6 +23,7 @@ const FLAGS: [(&str, &str); 21] = [
     ("quoting", "--quoting"),
     ("read_timeout", "--read-timeout"),
     ("schema", "--schema"),
+    ("sheet", "--sheet"),
     ("ttl_seconds", "--ttl-seconds"),
     ("vector", "--vector"),
 ];

@@ -9,7 +9,7 @@ use elacsym_importer::{Import, ImportArgs, Process};
 
 pub(super) use self::printer::Printer;
 use super::child;
-use super::target::{TargetArgs, with_client};
+use super::target::{TargetArgs, with_client_and_service};
 use crate::config;
 use crate::error::Result;
 
@@ -28,7 +28,10 @@ pub(super) struct ImportCommand {
 pub(super) fn import(command: &ImportCommand) -> Result<()> {
     let import = Import::new(&command.args)?;
     let printer = Printer::new(command);
-    with_client(&command.target, async |client| {
+    with_client_and_service(&command.target, async |client, bucket| {
+        if let Some(bucket) = bucket.filter(|_| import.has_model()) {
+            bucket.start_backfills();
+        }
         import.run(client, &own_process(), &printer).await
     })
     .map_err(flag_names::in_error)

@@ -111,6 +111,10 @@ impl Observer for Printer {
                 Some(n_files),
                 "{bar:30} {pos}/{len} files, {msg}, {eta} left",
             ),
+            Work::Vectors(n_chunks) => (
+                Some(n_chunks),
+                "{bar:30} {pos}/{len} chunks embedded, {eta} left",
+            ),
             Work::Points(n_points) => (Some(n_points), "{bar:30} {pos}/{len} points, {eta} left"),
         };
         let bar = length.map_or_else(ProgressBar::no_length, ProgressBar::new);
@@ -124,7 +128,7 @@ impl Observer for Printer {
                 bar.set_prefix(label.to_owned());
                 describe_rate
             }
-            Work::Documents(_) | Work::Points(_) => describe_chunks,
+            Work::Documents(_) | Work::Vectors(_) | Work::Points(_) => describe_chunks,
         };
         *self.bar.lock() = bar.clone();
         Some(Arc::new(Bar { bar, describe_rows }))
