@@ -5,6 +5,7 @@
 //!
 //! Read `start.rs` first, then `copy.rs`, `stream.rs` and `session.rs`. `guard.rs` and `refusal.rs` protect the database.
 
+mod analysis;
 mod arguments;
 mod body;
 mod changes;

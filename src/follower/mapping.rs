@@ -24,6 +24,8 @@ pub(super) struct Attribute {
     /// The name in JSON.
     pub(super) label: String,
     pub(super) kind: Kind,
+    /// Whether `--search` names the column.
+    pub(super) is_searched: bool,
     /// The place in [`ColumnMap::columns`].
     column: usize,
     /// The attribute that a model fills from it.
@@ -35,6 +37,8 @@ pub(super) struct ColumnMap {
     /// The columns that are read. Those of the key come first.
     pub(super) columns: Vec<Column>,
     n_key_columns: usize,
+    /// The places of the columns whose values lose their final spaces.
+    padded_columns: Vec<usize>,
     id_kind: Element,
     pub(super) attributes: Vec<Attribute>,
     /// The fields of the write that creates a namespace for it.
@@ -149,14 +153,19 @@ impl ColumnMap {
         };
         let mut schema = Map::from_iter([("id".to_owned(), id_type.into())]);
         let mut attributes = Vec::new();
+        let mut padded_columns = Vec::new();
         for (place, column) in columns.iter().enumerate() {
+            if kind_of(plan, column)?.is_padded() {
+                padded_columns.push(place);
+            }
             let name = operand(&plan.renamed, column).unwrap_or(&column.name);
             if name == "id" && place < n_key_columns {
                 continue;
             }
             let (kind, model) = (kind_of(plan, column)?, operand(&plan.embedded, column));
             let mut declaration = kind.declaration();
-            if operand(&plan.searched, column).is_some() {
+            let is_searched = operand(&plan.searched, column).is_some();
+            if is_searched {
                 declaration["full_text_search"] = true.into();
             }
             if let Some(model) = model {
@@ -175,6 +184,7 @@ impl ColumnMap {
                 name: name.to_owned(),
                 label: quote(name),
                 kind,
+                is_searched,
                 column: place,
                 embedding: model.map(|_| format!("embed_{name}")),
             });
@@ -188,6 +198,7 @@ impl ColumnMap {
         Ok(Self {
             columns,
             n_key_columns,
+            padded_columns,
             id_kind,
             attributes,
             creation,
@@ -210,13 +221,20 @@ impl ColumnMap {
             .attributes
             .iter()
             .map(|attribute| json!([attribute.name, attribute.column]));
-        let parts = json!([
+        let mut parts = vec![
             Value::from_iter(columns),
             Value::from_iter(names),
-            self.n_key_columns,
-            self.creation
-        ]);
-        format!("{:016x}", xxh3_64(parts.to_string().as_bytes()))
+            self.n_key_columns.into(),
+            self.creation.clone(),
+        ];
+        // Only a copy that has kept the spaces must be made again.
+        if !self.padded_columns.is_empty() {
+            parts.push(json!(self.padded_columns));
+        }
+        format!(
+            "{:016x}",
+            xxh3_64(Value::from(parts).to_string().as_bytes())
+        )
     }
 
     /// A hash that changes whenever one of its columns is altered.
@@ -271,7 +289,12 @@ impl ColumnMap {
                 Cell::Text(bytes) => Some(self.charset.decode(bytes).into_owned()),
                 Cell::Null | Cell::Unchanged => None,
             });
-        let parts: Vec<String> = parts.collect::<Option<_>>().ok_or_else(missing)?;
+        let mut parts: Vec<String> = parts.collect::<Option<_>>().ok_or_else(missing)?;
+        for (place, part) in parts.iter_mut().enumerate() {
+            if self.padded_columns.contains(&place) {
+                part.truncate(part.trim_end_matches(' ').len());
+            }
+        }
         let id = match (self.id_kind, &parts[..]) {
             (Element::Int, [part]) => part
                 .parse::<i64>()
@@ -385,6 +408,11 @@ impl ColumnMap {
             )
         };
         self.select(table, &format!("{condition} ORDER BY {key}"))
+    }
+
+    /// The query for any `n_rows` rows.
+    pub(super) fn sample_sql(&self, table: &Table, n_rows: usize) -> String {
+        self.select(table, &format!("true LIMIT {n_rows}"))
     }
 
     /// The query for the rows with these keys. `IN` cannot name the schema of its operator.

@@ -46,6 +46,10 @@ fn add_options<'a>(
             declaration[option] = attribute[option].clone();
         }
     }
+    // Metadata does not show an option that is turned off.
+    if attribute["full_text_search"].is_null() && declaration["full_text_search"] == true {
+        declaration["full_text_search"] = false.into();
+    }
     let is_converted = declaration["type"] != attribute["type"];
     declaration["type"] = attribute["type"].clone();
     if is_converted && !attribute["ann"].is_null() {

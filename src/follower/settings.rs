@@ -2,20 +2,37 @@
 
 use serde_json::{Map, Value, json};
 
+use super::analysis::Samples;
 use super::cursor::Cursor;
 use super::replica::{Replica, Replicas};
 use super::{Follower, options};
 use crate::error::{ErrorKind, Result};
+
+async fn create(
+    follower: &Follower<'_>,
+    replicas: &mut Replicas<'_>,
+    mut creation: Value,
+    samples: &Samples,
+    cursor: &Cursor,
+) -> Result<Replica> {
+    let notes = samples.complete(&mut creation);
+    let replica = replicas.create(&creation, cursor).await?;
+    for note in notes {
+        follower.say(format_args!("{note}"));
+    }
+    Ok(replica)
+}
 
 /// Creates the namespace of a further copy, with the encryption and the attribute options of the served one.
 pub(super) async fn create_successor<'a>(
     follower: &Follower<'_>,
     replicas: &mut Replicas<'a>,
     creation: &Value,
+    samples: &Samples,
     cursor: &Cursor,
 ) -> Result<Replica> {
     let Some(old) = replicas.served_replica() else {
-        return replicas.create(creation, cursor).await;
+        return create(follower, replicas, creation.clone(), samples, cursor).await;
     };
     let metadata = old.namespace.metadata().await?;
     let digests = old.cursor().and_then(|cursor| cursor.declarations);
@@ -24,9 +41,9 @@ pub(super) async fn create_successor<'a>(
         plain["encryption"] = metadata["encryption"].clone();
     }
     let inherited = options::inherit(&plain, &metadata["schema"], digests.as_deref());
-    match replicas.create(&inherited, cursor).await {
+    match create(follower, replicas, inherited, samples, cursor).await {
         Err(error) if error.kind() == ErrorKind::InvalidRequest => {
-            let replica = replicas.create(&plain, cursor).await?;
+            let replica = create(follower, replicas, plain, samples, cursor).await?;
             follower.say(format_args!(
                 "`{}` starts without the attribute options of the old copy, so set them again: {}",
                 replica.name(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::analysis::Samples;
 use super::cursor::{Cursor, State};
 use super::guard::{giving_way, install_trigger};
 use super::postgres::{Database, Snapshot, identify_system};
@@ -90,8 +91,15 @@ impl<'a> Source<'a> {
         let replica = match replicas.all.pop_if(is_fresh) {
             Some(replica) => replica,
             None => {
-                settings::create_successor(follower, replicas, &self.mapping.creation, &cursor)
-                    .await?
+                let samples = Samples::read(&mut self).await?;
+                settings::create_successor(
+                    follower,
+                    replicas,
+                    &self.mapping.creation,
+                    &samples,
+                    &cursor,
+                )
+                .await?
             }
         };
         // After a failover, the offset of the old copy could satisfy a query for a later transaction.

@@ -22,6 +22,8 @@ pub(super) enum Element {
     Uuid,
     Time,
     Text,
+    /// `char(n)`, whose final spaces PostgreSQL adds and does not compare.
+    PaddedText,
     Json,
 }
 
@@ -55,6 +57,7 @@ impl Element {
             "uuid" => Self::Uuid,
             "timestamptz" | "timestamp" | "date" => Self::Time,
             "json" | "jsonb" => Self::Json,
+            "bpchar" => Self::PaddedText,
             _ => Self::Text,
         }
     }
@@ -66,7 +69,7 @@ impl Element {
             Self::Bool => "bool",
             Self::Uuid => "uuid",
             Self::Time => "datetime",
-            Self::Text => "string",
+            Self::Text | Self::PaddedText => "string",
             Self::Json => "json",
         }
     }
@@ -87,6 +90,7 @@ impl Element {
                 format!("expected a year from 1 to 9999, found `{text}`: use --as-string")
             })?,
             Self::Uuid | Self::Text => quote(text),
+            Self::PaddedText => quote(text.trim_end_matches(' ')),
             Self::Json => {
                 let value: Value = serde_json::from_str(text)
                     .map_err(|error| format!("{error}: use --as-string"))?;
@@ -244,7 +248,17 @@ impl Kind {
     pub(super) fn is_text(self) -> bool {
         matches!(
             self,
-            Self::Single(Element::Text) | Self::List(Element::Text)
+            Self::Single(Element::Text | Element::PaddedText)
+                | Self::List(Element::Text | Element::PaddedText)
+        )
+    }
+
+    pub(super) fn is_padded(self) -> bool {
+        matches!(
+            self,
+            Self::Single(Element::PaddedText)
+                | Self::List(Element::PaddedText)
+                | Self::Nested(Element::PaddedText)
         )
     }
 
@@ -388,6 +402,8 @@ mod tests {
                 r#"{a,"NULL","",",\"}\\"}"#,
                 Some(r#"["a","NULL","",",\"}\\"]"#),
             ),
+            (Single(PaddedText), " US\t  ", Some(r#"" US\t""#)),
+            (List(PaddedText), r#"{"US ",GBR}"#, Some(r#"["US","GBR"]"#)),
             (List(Bool), "[0:1]={t,f}", Some("[true,false]")),
             (List(Int), "{}", Some("[]")),
             (

@@ -91,3 +91,48 @@ def test_embedding_outlasts_a_new_copy_and_its_loss_is_told(rig):
     follower = rig.follow()
     assert rig.documents() == {1: {"title": "fox"}}
     assert "starts without the attribute options of the old copy" in follower.log.read_text()
+
+
+def found_ids(rig, **query):
+    return [row["id"] for row in rig.query(limit=9, **query)["rows"]]
+
+
+def test_searched_columns_get_stems_and_stay_filterable_if_short(rig):
+    rig.sql("create table items (id int primary key, title text, body text, german text, tags text[])")
+    rig.sql(
+        """insert into items values
+        (1, 'Torch', 'Spare batteries are included with the torch, and they last for a week. ' || repeat('More. ', 200),
+         'Die Häuser stehen seit vielen Jahren an der alten Straße, und niemand wohnt darin.', '{lamps}'),
+        (2, 'Axe', 'A sharp blade', 'Ein scharfes Beil', '{}')"""
+    )
+    follower = rig.follow("--search=title,body,german,tags")
+    await_line(follower, "`german` is indexed for full-text search in German")
+    await_line(follower, "`body` is not filterable")
+    for _ in range(2):
+        for attribute, word in [("body", "battery"), ("german", "haus"), ("title", "torches"), ("tags", "lamp")]:
+            assert found_ids(rig, rank_by=[attribute, "BM25", word]) == [1]
+        assert found_ids(rig, rank_by=["title", "asc"]) == [2, 1]
+        assert found_ids(rig, rank_by=["id", "asc"], filters=["title", "Eq", "Axe"]) == [2]
+        rig.sql("alter table items drop if exists price; alter table items add price int default 5")
+
+
+def test_search_that_is_turned_off_stays_off_in_a_new_copy(rig):
+    rig.sql("create table items (id int primary key, title text); insert into items values (1, 'Torch')")
+    rig.follow("--search=title")
+    assert rig.documents() == {1: {"title": "Torch"}}
+    rig.server.post(f"{BASE}/schema", {"title": {"type": "string", "full_text_search": False}})
+    rig.sql("alter table items add price int default 5")
+    assert rig.documents() == {1: {"title": "Torch", "price": 5}}
+    assert not rig.get("/v2/namespaces/items/metadata")["schema"]["title"].get("full_text_search")
+
+
+def test_padded_texts_compare_as_in_postgres(rig):
+    rig.sql("create table items (code char(4) primary key, country char(3), others char(3)[], raw char(3))")
+    rig.sql("insert into items values ('a', 'US', '{DE,GBR}', 'x')")
+    rig.follow("--as-string=raw")
+    rig.sql(
+        "insert into items values (' b', 'US', '{}', 'x'), ('c', '', null, null); delete from items where code = 'c'"
+    )
+    assert found_ids(rig, rank_by=["id", "asc"], filters=["country", "Eq", "US"]) == [" b", "a"]
+    assert rig.documents()["a"] == {"code": "a", "country": "US", "others": ["DE", "GBR"], "raw": "x  "}
+    rig.run("--as-string=raw", "--verify")
