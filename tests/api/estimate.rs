@@ -105,6 +105,9 @@ async fn estimate_gives_recommendations_for_overfetching_filters_and_limits_abov
             && advice.contains("index"),
         "{advice}"
     );
+    let wide = estimate(&rig, 10, json!("n != 1")).await;
+    assert_eq!(wide["will_overfetch"], false, "{wide}");
+    assert!(!wide.to_string().contains("over-fetch"), "{wide}");
     assert_eq!(
         estimate(&rig, 1_000, Value::Null).await["recommendations"],
         json!([])

@@ -203,7 +203,7 @@ async fn field_name_of_another_engine_gets_a_did_you_mean_suggestion() {
         (
             json!({"query": "red shoes", "limit": 3}),
             "query",
-            r#""rank_by": [attribute, "BM25", "red shoes"]"#,
+            r#""search": "red shoes""#,
         ),
         (
             json!({"k": 5, "rank_by": ["id", "asc"]}),

@@ -37,6 +37,7 @@ mod estimate;
 mod expiry;
 mod explain;
 mod filters;
+mod first_steps;
 mod fuzz;
 #[path = "../fuzz/targets/mod.rs"]
 mod fuzz_targets;

@@ -277,3 +277,14 @@ test("the words of JSON are searched if no text is", async (t) => {
   assert.deepEqual(await hitIds(page), ["1", "0"]);
   assert.equal(await alerts(page), "");
 });
+
+test("filters with few values come before sliders, ids and the title", async (t) => {
+  const server = await serve(t);
+  const patch_rows = (await documents(server, "tate")).map(({ id }, at) => ({ id, artist_id: at % 3 }));
+  await call(server, "POST", "/v2/namespaces/tate", { patch_rows });
+  const names = await texts(await visit(t, server), ".facets details > summary:not(:has(*))");
+  const place = (name) => names.indexOf(name);
+  assert.equal(place("classification"), 0, names.join());
+  assert.ok(place("subject_groups") < place("acquisition_year"), names.join());
+  assert.ok(place("acquisition_year") < place("artist") && place("artist") < place("artist_id"), names.join());
+});

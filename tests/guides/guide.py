@@ -3,11 +3,13 @@
 - `sh` runs in Bash, and its variables last. A line `elacsym serve` replaces the server, on a free port.
 - `python` runs in one session. A block that begins with `# NAME.py` is saved under that name instead.
 - `toml` is added to `elacsym.toml`.
-- `text` is what the block before it has printed.
+- `typescript` runs in Node, so it has no annotations. `ELACSYM_TEST_NODE` names the folder with its packages.
+- `text` is what the block before it has printed, and `json` is that with some fields left out.
 """
 
 import contextlib
 import json
+import math
 import os
 import re
 import shlex
@@ -24,7 +26,10 @@ BLOCK_SECONDS = 300
 SERVE = re.compile(r"^(elacsym serve\b.*)\n", re.MULTILINE)
 OTHER_MACHINE = re.compile(r"\b(?:https?|wss?|s3|gs|az)://(?!127\.0\.0\.1\b)\S+")
 # The lines that no test runs, on any page.
-UNTESTED_LINES = {"pip install": "an install; the suite's environment has the packages", "cargo test": "these suites"}
+UNTESTED_LINES = {
+    **dict.fromkeys(["pip install", "npm install"], "an install; the suite's environment has the packages"),
+    "cargo test": "these suites",
+}
 # Without it, curl succeeds whatever the status.
 CURL_SETTINGS = "fail-with-body\nsilent\nshow-error\n"
 
@@ -60,7 +65,9 @@ class Reader(contextlib.ExitStack):
         self.languages = {
             "sh": self.run_shell,
             "python": self.run_python,
+            "typescript": self.run_typescript,
             "toml": self.add_settings,
+            "json": self.check_fields,
             "text": self.check,
         }
         self.use_python(sys.executable)
@@ -167,12 +174,30 @@ class Reader(contextlib.ExitStack):
         assert not response["error"], response["error"]
         self.output = response["output"]
 
+    def run_typescript(self, text, place):
+        packages = self.scratch / "node_modules"
+        if not packages.exists():
+            packages.symlink_to(Path(os.environ["ELACSYM_TEST_NODE"], "node_modules"))
+        (self.folder / "block.mjs").write_text(self.at_server(text, place))
+        self.run_shell("node block.mjs", place)
+
+    def check_fields(self, text, place):
+        assert has_fields(json.loads(self.output), json.loads(text)), f"{place}: found {self.output}"
+
     def add_settings(self, text, _):
         with (self.folder / "elacsym.toml").open("a") as file:
             file.write(f"{text}\n")
 
     def check(self, text, place):
         assert self.output.split() == text.split(), f"{place}: found {self.output}"
+
+
+def has_fields(found, printed):
+    if isinstance(printed, dict):
+        return all(name in found and has_fields(found[name], value) for name, value in printed.items())
+    if isinstance(printed, list):
+        return len(found) == len(printed) and all(map(has_fields, found, printed))
+    return math.isclose(found, printed, rel_tol=1e-4) if isinstance(printed, float) else found == printed
 
 
 def stop(process):

@@ -55,12 +55,12 @@ fn demo_in_an_empty_folder_prints_queries_that_work_and_loads_its_sample_once() 
         assert_eq!(rows.as_array().map(Vec::len), Some(3), "{rows}");
     }
     assert_eq!(
-        first[0][0]["title"], "A Pink Sky above a Grey Sea",
+        first[3][0]["title"], "A Pink Sky above a Grey Sea",
         "{}",
-        first[0]
+        first[3]
     );
-    let boat = first[2][0]["title"].as_str().unwrap_or_default();
-    assert!(boat.to_lowercase().contains("boat"), "{boat}");
+    let boat = first[0][0]["title"].as_str().unwrap_or_default();
+    assert!(boat.to_lowercase().contains("fishing boats"), "{boat}");
     assert!(folder.path().join("elacsym-data").is_dir());
 
     assert!(server.terminate().success());

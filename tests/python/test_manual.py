@@ -72,9 +72,9 @@ def test_readme(reader):
 
 
 def test_getting_started(reader, embed_flags):
-    outputs = reader.follow("docs/getting-started.md", {BUILD_AND_SERVE: f"elacsym serve {embed_flags}"})
-    assert "The Waves" in outputs[2]
-    assert (reader.folder / "books.parquet").exists()
+    reader.follow("docs/getting-started.md", untested={"git clone": "the build that these suites test"})
+    assert (reader.folder / "films.parquet").exists()
+    reader.run_shell(f"elacsym serve --demo {embed_flags}\n", "the server with a model")
     reader.run_shell('elacsym query tate "sadness and grief" --limit 3', "the search by meaning")
     assert len(reader.output.splitlines()) == 3
 
@@ -131,6 +131,7 @@ def test_models(reader, models, embed_flags):
 def test_python_and_then_frameworks(reader):
     untested = {
         'elacsym.open("s3://': "needs a bucket; test_ray.py opens one on MinIO",
+        "local/all-MiniLM-L6-v2": "downloads a model; tests/models/run uses that model",
         "import elacsym.ray": "needs a bucket and a cluster; test_ray.py loads into MinIO",
     }
     reader.follow("docs/python.md", untested=untested)

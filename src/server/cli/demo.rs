@@ -24,6 +24,8 @@ const DIMS: usize = 64;
 /// Gzipped NDJSON; origin and licence in `demo/README.md`.
 const SAMPLE_GZIP: &[u8] = include_bytes!("demo/tate.ndjson.gz");
 
+/// The first search that a newcomer sees.
+const MISTYPED_WORDS: &str = "fishing baots turner";
 /// A question that words alone do not answer.
 const QUESTION: &str = "sadness and grief";
 
@@ -63,7 +65,11 @@ impl Demo {
         let by_meaning = self
             .is_embedded
             .then(|| curl(url, "titles by words and meaning", &body));
-        plain_queries(url) + &by_meaning.unwrap_or_default()
+        let body = format!(
+            r#"{{"search":"{MISTYPED_WORDS}","limit":3,"include_attributes":["title","artist"]}}"#
+        );
+        let by_words = curl(url, "a search in words, with a typo", &body);
+        by_words + &by_meaning.unwrap_or_default() + &plain_queries(url)
     }
 }
 
@@ -182,7 +188,7 @@ fn curl(url: &str, comment: &str, body: &str) -> String {
     )
 }
 
-/// The examples that need no model.
+/// The examples of filters, orders and vectors.
 fn plain_queries(url: &str) -> String {
     let curl = |comment: &str, body: &str| curl(url, comment, body);
     let vector = hash_embedding("A Pink Sky above a Grey Sea")
@@ -191,19 +197,15 @@ fn plain_queries(url: &str) -> String {
     let vector_query = format!(
         r#"{{"rank_by":["vector","ANN",[{vector}]],"limit":3,"include_attributes":["title","artist"]}}"#
     );
-    let filtered_query = format!(
-        r#"{{"rank_by":["vector","ANN",[{vector}]],"filters":["And",[["classification","Eq","on paper, print"],["acquisition_year","Gte",1900]]],"limit":3,"include_attributes":["title","acquisition_year"]}}"#
-    );
-    let words = r#"{"rank_by":["title","BM25","fishing boats at sea"],"limit":3,"include_attributes":["title","artist"]}"#;
+    let filtered_query = r#"{"search":"castle","filters":["And",[["classification","Eq","on paper, print"],["acquisition_year","Gte",1900]]],"limit":3,"include_attributes":["title","acquisition_year"]}"#;
     let ordered_query = r#"{"rank_by":["year_start","desc"],"limit":3,"include_attributes":["title","artist","year_start"]}"#;
     [
+        curl("castles among prints acquired since 1900", filtered_query),
+        curl("the newest works", ordered_query),
         curl(
-            "titles nearest to \"A Pink Sky above a Grey Sea\"",
+            "titles nearest to the vector of \"A Pink Sky above a Grey Sea\"",
             &vector_query,
         ),
-        curl("the same among prints acquired since 1900", &filtered_query),
-        curl("titles about fishing boats at sea", words),
-        curl("the newest works", ordered_query),
     ]
     .concat()
 }

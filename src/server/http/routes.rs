@@ -94,7 +94,7 @@ pub(super) fn router() -> Router<AppState> {
             router.route(path, any(unserved::outdated_client))
         });
     router
-        .fallback(unserved::no_such_route)
+        .fallback(|request| unserved::no_such_route(request, routes()))
         .method_not_allowed_fallback(unserved::wrong_method)
 }
 

@@ -1,9 +1,10 @@
 //! Handlers for unimplemented and unknown paths.
 
 use axum::extract::{MatchedPath, Request};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 
 use super::error::Problem;
+use super::table::Route;
 use crate::error::{Code, Error, ErrorKind, Fact};
 
 /// Paths of the first version of turbopuffer's API, which only early clients use.
@@ -21,10 +22,36 @@ pub(super) async fn outdated_client(path: MatchedPath, request: Request) -> Prob
     error.with_fact(Fact::Feature(feature)).into()
 }
 
-/// 404 for an unknown path.
-pub(super) async fn no_such_route(request: Request) -> Problem {
+/// Names the route that a path has in the other version of the API, if it has one.
+fn version_hint(method: &Method, path: &str, routes: &[Route]) -> String {
+    let other_path = match path.split_at_checked("/v1/".len()) {
+        Some(("/v1/", rest)) => format!("/v2/{rest}"),
+        Some(("/v2/", rest)) => format!("/v1/{rest}"),
+        _ => return String::new(),
+    };
+    let fits = |route: &Route| {
+        let patterns = Vec::from_iter(route.path.split('/'));
+        let segments = Vec::from_iter(other_path.split('/'));
+        let mut pairs = patterns.iter().zip(&segments);
+        route.method == method
+            && patterns.len() == segments.len()
+            && pairs.all(|(pattern, segment)| pattern == segment || pattern.starts_with('{'))
+    };
+    if routes.iter().any(fits) {
+        format!("; did you mean `{other_path}`?")
+    } else {
+        String::new()
+    }
+}
+
+/// 404 for an unknown path. Suggests one of `routes`.
+pub(super) async fn no_such_route(request: Request, routes: &[Route]) -> Problem {
     let path: String = request.uri().path().chars().take(200).collect();
-    let message = format!("no such route: {} {path}", request.method());
+    let message = format!(
+        "no such route: {} {path}{}",
+        request.method(),
+        version_hint(request.method(), &path, routes)
+    );
     Error::new(ErrorKind::NotFound, Code::NoSuchRoute, message).into()
 }
 

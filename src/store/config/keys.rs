@@ -221,6 +221,20 @@ pub(super) fn find(name: &str) -> Option<&'static Key> {
         .find(|key| key.name == name || key.unitless_name == Some(name))
 }
 
+/// The way out for a setting that people expect from other engines, and whose nearest name would mislead.
+pub(super) fn advice_instead_of(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "compaction.interval" | "compaction.interval_secs" | "compaction.interval_ms" => {
+            "a merge starts when it is due, not on a timer; for a schedule, call `POST /v1/namespaces/NAME/compact` from cron"
+        }
+        "compaction.min_segment_size" => {
+            "use `compaction.target_size`; a segment below half of that size counts as small"
+        }
+        "compaction.policy" => "there is one policy, which follows sizes, deletions and reads",
+        _ => return None,
+    })
+}
+
 /// Returns the known name closest to `unknown_name`, ignoring case. Known names are formatted with `spell`.
 pub(super) fn nearest_name(unknown_name: &str, spell: impl Fn(&str) -> String) -> String {
     let unknown_name = lowercase_prefix(unknown_name);

@@ -200,6 +200,9 @@ fn describe_unknown(assignment: &Assignment) -> String {
             describe_assignment(assignment)
         );
     }
+    if let Some(advice) = keys::advice_instead_of(&assignment.name) {
+        return format!("{} is unknown: {advice}", describe_assignment(assignment));
+    }
     let nearest_name = match &assignment.origin {
         Origin::Environment { variable } => keys::nearest_name(variable, source::variable_name),
         Origin::File { .. } | Origin::Flag | Origin::Program => {

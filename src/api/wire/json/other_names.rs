@@ -118,7 +118,7 @@ fn vector_hint(attribute: &str, value: &Value) -> String {
 }
 
 fn text_hint(text: &str) -> String {
-    format!("\"rank_by\": [attribute, \"BM25\", {}]", json!(clip(text)))
+    format!("\"search\": {}", json!(clip(text)))
 }
 
 /// Translates the first condition of a map-style filter. String filters pass through.

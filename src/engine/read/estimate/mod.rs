@@ -35,6 +35,9 @@ use crate::store::StoreKind;
 use crate::types::NamespaceSchema;
 use crate::vector::ivf::SearchWork;
 
+/// A filter that keeps more rows than this share costs a vector search too little for a warning.
+const OVERFETCH_SHARE_MAX: f64 = 2.0 / 3.0;
+
 /// Segments that are modelled; the others are assumed to cost the same.
 const SEGMENTS_MAX: usize = 64;
 /// Requests and waves that open a namespace, besides its unflushed slots: the name, the manifest hint, the end of the log.
@@ -79,7 +82,8 @@ pub struct Estimate {
     pub limit: usize,
     /// Whether a subquery has a filter.
     pub is_filtered: bool,
-    /// The smallest share of rows that the filter of an approximate vector search keeps; `None` without such a search.
+    /// The smallest share of rows that the filter of an approximate vector search keeps; `None` unless such a search passes half as
+    /// many candidates again.
     pub vector_selectivity: Option<f64>,
     /// The smallest share of rows that a filter keeps; `None` without a filter.
     pub selectivity: Option<f64>,
@@ -211,7 +215,9 @@ pub(crate) async fn estimate(
         is_filtered: subqueries
             .iter()
             .any(|prepared| prepared.plain.filter().is_some()),
-        vector_selectivity: cold.vector_selectivity,
+        vector_selectivity: cold
+            .vector_selectivity
+            .filter(|share| *share <= OVERFETCH_SHARE_MAX),
         selectivity: cold.selectivity,
     })
 }

@@ -81,7 +81,7 @@ async fn file(State(state): State<AppState>, request: Request) -> Result<Respons
         .iter()
         .find(|(path, _)| Some(*path) == requested_path)
     else {
-        return Err(unserved::no_such_route(request).await);
+        return Err(unserved::no_such_route(request, &[]).await);
     };
     let content_type = match path.rsplit('.').next() {
         Some("css") => "text/css; charset=utf-8",

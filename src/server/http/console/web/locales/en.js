@@ -211,7 +211,7 @@ export const messages = {
   "import.title": "Import {name} ({size})",
   "import.typeOf": "Type of {name}",
   "import.unknownFormat":
-    "The format of {name} is unknown: expected {known}, optionally with .gz or .zst. Save a spreadsheet as CSV.",
+    "The format of {name} is unknown: expected {known}, optionally with .gz or .zst. Spreadsheets and documents go through the command elacsym import.",
 
   history: "History",
   "history.created": "Created",

@@ -3,8 +3,8 @@
 import { send } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
 import { number, t } from "../lib/i18n.js";
-import { stringify } from "../lib/json.js";
-import { query } from "../lib/requests.js";
+import { own, stringify } from "../lib/json.js";
+import { query, rowsOf } from "../lib/requests.js";
 import {
   isFilterable,
   isNumeric,
@@ -23,20 +23,42 @@ import { facetQuery } from "./query.js";
 /** Facets that are open at first. Each open one costs a query per search. */
 const OPEN_MAX = 5;
 const SHOWN_VALUES = 7;
+/** Rows from each end of the ids that show which attributes have few values. */
+const SAMPLE_ROWS = 100;
+const FEW_VALUES_MAX = 20;
 
 /** @typedef {(choice: FacetChoice) => void} Choose */
 
 /**
- * Builds the filters. They change `state` and call `onChange`; `refresh` updates their counts.
- * @param {NamespacePage} page @param {SearchState} state @param {() => void} onChange
+ * Lists the filterable attributes: those with few values, then sliders, then the others, and last ids and the title.
+ * @param {NamespacePage} page
  */
-export function facets(page, state, onChange) {
-  const attributes = page.namespace.attributes.filter(isFilterable);
-  // An import indexes categories as well as titles, so only the title is known to have too many values.
-  const title = titleAttribute(page.namespace);
+export async function facetAttributes({ namespace, signal }) {
+  const attributes = namespace.attributes.filter(isFilterable);
+  const title = titleAttribute(namespace);
+  const counted = attributes.filter((attribute) => !isNumeric(attribute) && attribute !== title);
+  const sample = { limit: SAMPLE_ROWS, include_attributes: counted.map(({ name }) => name) };
+  const queries = ["asc", "desc"].map((order) => ({ rank_by: ["id", order], ...sample }));
+  // The search itself reports a failure, and a quota may refuse the sample alone.
+  const rows = counted.length === 0 ? [] : await send(query(namespace, { queries }), signal).then(rowsOf, () => []);
   /** @param {Attribute} attribute */
-  const rank = (attribute) => (attribute === title ? 2 : attribute.full_text_search ? 1 : 0);
-  attributes.sort((a, b) => rank(a) - rank(b));
+  const rank = (attribute) => {
+    if (attribute === title) return 5;
+    if (/[_.]id$/i.test(attribute.name)) return 4;
+    if (isNumeric(attribute)) return 1;
+    const count = new Set(rows.flatMap((row) => own(row, attribute.name) ?? []).map(textOf)).size;
+    return count > FEW_VALUES_MAX ? 3 : count < 2 ? 2 : count / (FEW_VALUES_MAX + 1);
+  };
+  const ranked = attributes.map((attribute) => ({ attribute, rank: rank(attribute) }));
+  return ranked.sort((a, b) => a.rank - b.rank).map(({ attribute }) => attribute);
+}
+
+/**
+ * Builds the filters. They change `state` and call `onChange`; `refresh` updates their counts.
+ * @param {NamespacePage} page @param {Attribute[]} attributes @param {SearchState} state @param {() => void} onChange
+ */
+export function facets(page, attributes, state, onChange) {
+  const title = titleAttribute(page.namespace);
   const parts = attributes.map((attribute, at) => {
     /** @type {Choose} */
     const choose = (choice) => {

@@ -10,7 +10,7 @@ import { typingPause } from "../lib/timers.js";
 import { vectorMap } from "../map/view.js";
 import { button, card, field, hint, select, success } from "../ui/controls.js";
 import { Outlet } from "../ui/outlet.js";
-import { facets } from "./facets.js";
+import { facetAttributes, facets } from "./facets.js";
 import { hits } from "./hits.js";
 import { pictureConsent } from "./pictures.js";
 import { FUSED_ROWS, hitsQuery, isSemantic, PAGE_ROWS, ROWS_MAX } from "./query.js";
@@ -22,7 +22,7 @@ import { parseSort, readState, stateHref } from "./state.js";
 /** @param {NamespacePage} page */
 export async function searchPage(page) {
   const { namespace, panel } = page;
-  const state = await readState(page);
+  const [state, filtered] = await Promise.all([readState(page), facetAttributes(page)]);
   const results = new Outlet(page.signal);
   const summary = h("p", { role: "status", tabindex: -1, class: "summary" });
   /**
@@ -30,7 +30,7 @@ export async function searchPage(page) {
    * @type {Update}
    */
   const open = (change) => navigate(stateHref(namespace, { ...state, page: 0, ...change }));
-  const filters = facets(page, state, () => update({}));
+  const filters = facets(page, filtered, state, () => update({}));
   const clear = button(t("facets.clear"), () => open({ choices: new Map() }));
   const attribute = state.like?.attribute ?? namespace.attributes.find(isVector)?.name;
   const map = attribute ? vectorMap(page, attribute, (row) => open({ text: "", like: { row, attribute } })) : null;
