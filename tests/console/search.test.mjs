@@ -95,7 +95,6 @@ test("facets, sliders, sorting and pages match a full scan", async (t) => {
   await tick(page, /^painting/);
   await tick(page, /^sculpture/);
   await tick(page, /^people/);
-  await click(page, "year_start");
   await type(page, "year_start up to", "1950");
   await choose(page, "Sort", "year_start, descending");
   const candidates = (await documents(server, "tate")).filter(
