@@ -1,7 +1,7 @@
 """A loopback proxy that delays requests and counts them, whatever the server reports of itself.
 
-It relays bytes without parsing them. An HTTP/1.1 client waits for one answer before it asks again on a connection, so a
-request begins with the first bytes that it sends after an answer.
+It relays bytes, and parses only the first line of a request. An HTTP/1.1 client waits for one answer before it asks
+again on a connection, so a request begins with the first bytes that it sends after an answer.
 """
 
 import asyncio
@@ -11,8 +11,12 @@ import threading
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from typing import Literal
 
 CHUNK = 1 << 20
+
+# As a store bills them: a HEAD is a GET, and each step of a multipart upload a PUT.
+Kind = Literal["GET", "LIST", "PUT", "DELETE"]
 
 
 @dataclass(frozen=True)
@@ -26,10 +30,20 @@ class Reads:
 
 @dataclass
 class Exchange:
+    kind: Kind
     began: float
     # When the latest bytes of the answer came.
     ended: float = math.inf
     size: int = 0
+
+
+def kind_of(request: bytes) -> Kind:
+    method, _, target = request[: request.find(b"\r")].partition(b" ")
+    if method == b"DELETE" or b"?delete" in target:
+        return "DELETE"
+    if method in (b"PUT", b"POST"):
+        return "PUT"
+    return "LIST" if b"list-type=" in target else "GET"
 
 
 def longest_chain(exchanges: Iterable[Exchange]) -> int:
@@ -70,7 +84,7 @@ class Proxy:
             with contextlib.closing(to_store), contextlib.suppress(ConnectionError):
                 while chunk := await from_client.read(CHUNK):
                     if current is None or current.size:
-                        current = Exchange(time.monotonic())
+                        current = Exchange(kind_of(chunk), time.monotonic())
                         self.exchanges.append(current)
                         await self.delay(chunk)
                     to_store.write(chunk)

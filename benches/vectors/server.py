@@ -5,6 +5,7 @@ import json
 import os
 import socket
 import subprocess
+import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -120,7 +121,12 @@ class Server:
         self.settings = settings
         command = [binary, "serve", "--listen", f"127.0.0.1:{port}", "--storage-url", url]
         command += [f"--set={key}={value}" for key, value in {**SETTINGS, **(settings or {})}.items()]
-        environment = os.environ | dict.fromkeys(("NO_PROXY", "no_proxy"), "127.0.0.1") | dict(variables or {})
+        environment = os.environ | dict.fromkeys(("NO_PROXY", "no_proxy"), "127.0.0.1")
+        # A new server on a remote store would else find the disk cache of the one before.
+        self.cache_home = tempfile.TemporaryDirectory()
+        if not url.startswith("file://"):
+            environment["XDG_CACHE_HOME"] = self.cache_home.name
+        environment |= variables or {}
         self.process = subprocess.Popen(command, env=environment, stdout=subprocess.PIPE)
         assert self.process.stdout
         if not (line := self.process.stdout.readline()):
@@ -160,6 +166,7 @@ class Server:
         self.client.socket.close()
         self.process.terminate()
         self.process.communicate()
+        self.cache_home.cleanup()
 
 
 def encoded(vector: Vectors) -> str:
