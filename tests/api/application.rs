@@ -11,7 +11,7 @@ use elacsym::store::object::ObjectBucket;
 use elacsym::types::Entropy;
 use serde_json::{Value, json};
 
-use super::cold::server;
+use super::cold::{piecewise_server, server};
 use super::recall::base64;
 use super::rig::{QUERY, Rig, ids};
 use super::text::ask;
@@ -125,7 +125,7 @@ async fn first_query_of_each_kind_keeps_to_its_round_trips_requests_and_bytes() 
             if returned == "text" {
                 query["include_attributes"] = json!(["text", "tenant"]);
             }
-            let answer = ask(&server(&bucket, 9), "POST", QUERY, query).await;
+            let answer = ask(&piecewise_server(&bucket, 9), "POST", QUERY, query).await;
             assert!(answer["rows"][0][returned].is_string(), "{kind}: {answer}");
             let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
             let found = [

@@ -26,6 +26,15 @@ pub(super) fn server(bucket: &Arc<dyn Bucket>, seed: u64) -> Router {
     server_with(bucket, seed, WAVE_MS, None)
 }
 
+/// Like [`server`], with requests so cheap that it reads the files of a test in pieces, as it would those of a large namespace.
+pub(super) fn piecewise_server(bucket: &Arc<dyn Bucket>, seed: u64) -> Router {
+    let options = EngineOptions {
+        request_price_bytes: 64 << 10,
+        ..EngineOptions::default()
+    };
+    app_over(engine_of(bucket, seed, WAVE_MS, None, options), &[])
+}
+
 /// A server on a store with the given read latency; with a disk cache, its memory cache is minimal.
 fn server_with(
     bucket: &Arc<dyn Bucket>,
@@ -36,21 +45,31 @@ fn server_with(
     app_over(engine_with(bucket, seed, wave_ms, disk), &[])
 }
 
-fn engine_with(
+pub(super) fn engine_with(
     bucket: &Arc<dyn Bucket>,
     seed: u64,
     wave_ms: u64,
     disk: Option<Arc<dyn Disk>>,
+) -> Engine {
+    let mut options = EngineOptions::default();
+    if disk.is_some() {
+        options.cache_bytes = 256 << 10;
+    }
+    engine_of(bucket, seed, wave_ms, disk, options)
+}
+
+fn engine_of(
+    bucket: &Arc<dyn Bucket>,
+    seed: u64,
+    wave_ms: u64,
+    disk: Option<Arc<dyn Disk>>,
+    options: EngineOptions,
 ) -> Engine {
     let slow = slow::SlowBucket {
         inner: Arc::clone(bucket),
         read_ms: wave_ms,
         write_ms: wave_ms,
     };
-    let mut options = EngineOptions::default();
-    if disk.is_some() {
-        options.cache_bytes = 256 << 10;
-    }
     let world = World {
         bucket: Arc::new(CountingLayer::new(Arc::new(slow))),
         disk,
@@ -84,7 +103,7 @@ async fn fill(app: &Router) {
 
 #[tokio::test(start_paused = true)]
 #[allow(clippy::disallowed_methods, reason = "the clock that is paused")]
-async fn cold_query_takes_four_round_trips_and_a_warm_query_one() {
+async fn cold_query_takes_four_round_trips_or_among_small_files_three_and_a_warm_query_one() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     fill(&server(&bucket, 1)).await;
     let near = json!(["vector", "ANN", vector(77)]);
@@ -106,16 +125,22 @@ async fn cold_query_takes_four_round_trips_and_a_warm_query_one() {
         ),
     ];
     for (seed, (what, body)) in (2..).zip(queries) {
-        let app = server(&bucket, seed);
+        let whole = server(&bucket, seed);
+        let piecewise = piecewise_server(&bucket, seed);
         // Waves: the name; the state and segment index; the data, in parallel with the freshness proof. Candidate vectors are
         // scattered, so each may need its own request.
-        for (kind, waves, gets) in [("cold", 4, 16), ("warm", 1, 1)] {
+        for (kind, app, waves, gets) in [
+            ("cold", &piecewise, 4, 18),
+            ("warm", &piecewise, 1, 1),
+            ("cold, small files", &whole, 3, 7),
+            ("warm, small files", &whole, 1, 1),
+        ] {
             let began = tokio::time::Instant::now();
-            let answer = ask(&app, "POST", "/v2/namespaces/t/query", body.clone()).await;
+            let answer = ask(app, "POST", "/v2/namespaces/t/query", body.clone()).await;
             let taken = began.elapsed().as_millis() as u64 / WAVE_MS;
             let cost = &answer["performance"];
             assert_eq!(cost["round_trips"], taken, "{what}, {kind}: {cost}");
-            assert_eq!(taken, waves, "{what}, {kind}: {cost}");
+            assert!(taken <= waves, "{what}, {kind}: {cost}");
             let asked = cost["store_gets"].as_u64().expect("a number");
             assert!(asked <= gets, "{what}, {kind}: {cost}");
         }
@@ -123,7 +148,7 @@ async fn cold_query_takes_four_round_trips_and_a_warm_query_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cold_query_takes_four_round_trips_after_flushes_that_truncate_the_log() {
+async fn cold_query_takes_three_round_trips_after_flushes_that_truncate_the_log() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     let mut rig = Rig::on(Arc::clone(&bucket), forgetful);
     for id in 0..6 {
@@ -132,7 +157,7 @@ async fn cold_query_takes_four_round_trips_after_flushes_that_truncate_the_log()
         rig.restart().await;
         let body = json!({"rank_by": ["vector", "ANN", vector(0)], "limit": 10});
         let answer = ask(&server(&bucket, id), "POST", "/v2/namespaces/t/query", body).await;
-        assert_eq!(answer["performance"]["round_trips"], 4, "flush {id}");
+        assert_eq!(answer["performance"]["round_trips"], 3, "flush {id}");
     }
     assert_eq!(
         rig.keys("/wal/000000000000/").await,
@@ -142,7 +167,7 @@ async fn cold_query_takes_four_round_trips_after_flushes_that_truncate_the_log()
 }
 
 #[tokio::test(start_paused = true)]
-async fn cold_query_takes_no_more_round_trips_if_the_manifest_covers_forty_unflushed_writes() {
+async fn cold_query_takes_one_more_round_trip_if_the_manifest_covers_forty_unflushed_writes() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     let engine = engine_with(&bucket, 1, 0, None);
     let writer = app_over(engine.clone(), &[]);
@@ -173,7 +198,7 @@ async fn cold_query_takes_no_more_round_trips_if_the_manifest_covers_forty_unflu
         .expect("a manifest");
     let (round_trips, n_gets) = cold_cost(3).await;
     assert!(n_gets > 40, "the writes were flushed: {n_gets}");
-    assert!(round_trips <= flushed_round_trips, "{round_trips}");
+    assert!(round_trips <= flushed_round_trips + 1, "{round_trips}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -82,6 +82,7 @@ mod stall;
 mod store;
 mod streams;
 mod tenancy;
+mod tenants;
 mod text;
 mod undo;
 mod vecstore;

@@ -70,7 +70,8 @@ const ROUND_MS: u64 = 1_200_000;
 const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 57] = [
+const EVENTS: [&str; 58] = [
+    "namespace reopened",
     "erasure",
     "erased documents refused",
     "JSON filtered",
@@ -166,6 +167,8 @@ fn options(world: &World) -> NodeOptions {
             ..Compaction::default()
         };
         compaction.policy.fan_in = 2;
+        // Without an age, a namespace with a small tail may be closed.
+        let flush_age_ms = random.pick(&[0, 1_000 * HOUR_MS]);
         NodeOptions {
             faults: Faults {
                 per_thousand: random.pick(&[0, 0, 20]),
@@ -177,7 +180,7 @@ fn options(world: &World) -> NodeOptions {
             flush: FlushOptions {
                 bytes: u64::MAX,
                 slots: random.pick(&[2, 8, u64::MAX]),
-                age_ms: 1_000 * HOUR_MS,
+                age_ms: flush_age_ms,
                 keep_blocks: 0,
                 history_ms: random.pick(&[0, DAY_MS, DAY_MS, DAY_MS, DAY_MS]),
                 max_log_bytes: random.pick(&[0, 0, 0, 0, 0, 4_000]),
@@ -195,8 +198,8 @@ fn options(world: &World) -> NodeOptions {
                 interval_ms: DAY_MS,
                 sweep_ms: 0,
                 reap_ms: DAY_MS,
-                idle_ms: 0,
-                flush_age_ms: 1_000 * HOUR_MS,
+                idle_ms: random.pick(&[0, DAY_MS]),
+                flush_age_ms,
             },
         }
     })

@@ -11,6 +11,7 @@ use elacsym::runtime::{ComputePool, MemoryBudget};
 use elacsym::tenancy::Tenancy;
 use harness::node::{Node, NodeOptions};
 use harness::store::Store;
+use harness::world::World;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -85,6 +86,9 @@ pub(super) struct Server {
     pub(super) node: Arc<Node>,
     tenancy: Arc<Tenancy>,
     router: Router,
+    world: Arc<World>,
+    /// Whether namespaces are closed between requests, and so reopened from what the server remembers.
+    closes_namespaces: bool,
 }
 
 impl Server {
@@ -144,6 +148,8 @@ impl Server {
             node,
             tenancy,
             router,
+            world: Arc::clone(&provider.world),
+            closes_namespaces: options.background.idle_ms > 0,
         }
     }
 
@@ -162,7 +168,15 @@ impl Server {
             builder = builder.header("idempotency-key", key);
         }
         let request = builder.body(Body::from(request.body)).expect("a request");
+        if self.closes_namespaces && self.world.choose(|random| random.below(3)) == 0 {
+            self.node.engine.jobs().close_idle(0);
+        }
+        let reopened = &self.node.metrics.namespace.reopened_total;
+        let n_reopened = reopened.get();
         let response = self.router.clone().oneshot(request).await;
+        if reopened.get() > n_reopened {
+            self.world.count("namespace reopened");
+        }
         let (head, body) = response.expect("infallible").into_parts();
         let bytes = body.collect().await.expect("a whole body").to_bytes();
         Response {

@@ -36,18 +36,17 @@ impl System {
             node.closed = false;
             return self.caught_up(world, node, why);
         }
-        let at = manifest.state.flushed_seq.0 + 1;
-        if at > manifest.state.seq.0 || self.is(Mutation::OpenFromManifestSeq) {
-            node.phase = after_tail(&manifest, rows, why, list);
-        } else {
-            node.phase = Phase::Tail {
+        let first = manifest.state.unflushed_batches().next();
+        node.phase = match first {
+            Some((WalSeq(at), _)) if !self.is(Mutation::OpenFromManifestSeq) => Phase::Tail {
                 manifest,
                 at,
                 rows,
                 why,
                 list,
-            };
-        }
+            },
+            _ => after_tail(&manifest, rows, why, list),
+        };
     }
 
     pub fn tail(&self, world: &mut World, node: &mut Node, phase: Phase) {
@@ -72,16 +71,19 @@ impl System {
         if let Entry::Write(write) = &slot.entry {
             rows.tail.push((at, batch_of(write.batch)));
         }
-        node.phase = if at == manifest.state.seq.0 {
-            after_tail(&manifest, rows, why, list)
-        } else {
-            Phase::Tail {
+        let next = manifest
+            .state
+            .unflushed_batches()
+            .find(|(seq, _)| seq.0 > at);
+        node.phase = match next {
+            None => after_tail(&manifest, rows, why, list),
+            Some((WalSeq(at), _)) => Phase::Tail {
                 manifest,
-                at: at + 1,
+                at,
                 rows,
                 why,
                 list,
-            }
+            },
         };
     }
 }

@@ -229,6 +229,17 @@ impl State {
         })
     }
 
+    /// The unflushed entries that may have rows, ascending, with the batch ids that are still known. Opening the state reads only
+    /// their slots.
+    pub fn unflushed_batches(&self) -> impl Iterator<Item = (WalSeq, Option<Id16>)> + use<'_> {
+        let first_seq = self.flushed_seq.next();
+        let forgotten_seqs = first_seq.0..self.batches_from.0.min(self.seq.0 + 1);
+        let known_batches = (self.batches.iter())
+            .filter(move |(seq, _)| *seq >= first_seq.max(self.batches_from))
+            .map(|(seq, batch)| (*seq, Some(*batch)));
+        (forgotten_seqs.map(|seq| (WalSeq(seq), None))).chain(known_batches)
+    }
+
     /// All objects that the state references, each once.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
         distinct_objects(&self.segments)

@@ -7,12 +7,19 @@ use super::Jobs;
 use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Error, Result};
+use crate::lsm::State;
 use crate::lsm::state::Lifecycle;
 use crate::maintain;
 use crate::namespace::{DirtyNote, Namespace, flushed_seq_if_dirty};
 use crate::query::request::Consistency;
+use crate::store::StoreKind;
 use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
 use crate::write::expiry;
+
+/// The time after the end of its history from which a log that stands still counts as collected, milliseconds.
+const SETTLED_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
+/// Sweeps for each one that still collects such a namespace, since its branches may have released files.
+const SWEEPS_PER_SETTLED_COLLECTION: u128 = 16;
 
 /// The in-memory flush status of an open namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +28,7 @@ pub(super) struct OpenTail {
     pub name: NamespaceName,
     /// The last flushed seq.
     pub flushed: WalSeq,
-    /// Time this node first saw unflushed rows, in monotonic milliseconds. `None` if there are none.
+    /// Time this node first saw rows that await a flush, in monotonic milliseconds. `None` if there are none.
     pub waits_since_ms: Option<u64>,
 }
 
@@ -30,7 +37,7 @@ pub(super) struct OpenTail {
 pub(super) enum AttendOutcome {
     /// There was nothing to flush, or no such namespace.
     Nothing,
-    /// All of its rows are in segments.
+    /// None of its rows awaits a flush any more.
     Flushed,
     /// The flush succeeded, but more rows arrived meanwhile.
     FlushedInPart,
@@ -95,8 +102,7 @@ impl Jobs {
             .collect()
     }
 
-    /// Closes fully flushed namespaces unused for `idle_ms` and returns their count. Reopening costs a few requests:
-    /// nothing local is durable.
+    /// Closes namespaces that await no flush and are unused for `idle_ms`, and returns their count. Nothing local is durable.
     pub fn close_idle(&self, idle_ms: u64) -> u64 {
         self.shared
             .past_views
@@ -138,6 +144,7 @@ impl Jobs {
             return Ok(Attempt::Dropped(namespace));
         }
         maintain::start_upkeep(&namespace, &view);
+        // Even a small tail is flushed: the writer of the hint may have promised that.
         if namespace.id() != id || flushed_seq_if_dirty(&view).is_none() {
             return Ok(Attempt::Done(AttendOutcome::Nothing));
         }
@@ -146,14 +153,14 @@ impl Jobs {
         }
         self.shared.metrics.finder.flushes_total.inc();
         Ok(Attempt::Done(
-            match flushed_seq_if_dirty(&namespace.view()) {
+            match namespace.flushed_seq_if_due(&namespace.view()) {
                 None => AttendOutcome::Flushed,
                 Some(_) => AttendOutcome::FlushedInPart,
             },
         ))
     }
 
-    /// Checks for unflushed rows with a strong read, and cleans up the log if there are none. Also schedules index builds
+    /// Checks for rows that await a flush with a strong read, and cleans up the log if there are none. Also schedules index builds
     /// and garbage collection, and purges hidden documents. A closed namespace is not kept open.
     ///
     /// Errors: `Unavailable`; `Corrupted`. Cancel safe.
@@ -164,19 +171,33 @@ impl Jobs {
         };
         let view = namespace.view_at(Consistency::Strong).await?;
         maintain::start_upkeep(&namespace, &view);
-        if view.state.life == Lifecycle::Live && flushed_seq_if_dirty(&view).is_none() {
-            maintain::finish_log_cleanup(&namespace, &view.state).await?;
+        let due_seq = namespace.flushed_seq_if_due(&view);
+        if self.may_have_garbage(&view.state) {
+            if view.state.life == Lifecycle::Live && due_seq.is_none() {
+                maintain::finish_log_cleanup(&namespace, &view.state).await?;
+            }
+            maintain::collect_soon(&namespace);
         }
-        maintain::collect_soon(&namespace);
         if self.shared.options.maintenance_ms > 0 {
             expiry::maintain_or_warn(&namespace).await;
         }
-        Ok(
-            flushed_seq_if_dirty(&view).map(|flushed_seq| UnflushedTail {
-                namespace: namespace.id(),
-                flushed: flushed_seq,
-                written_at: view.state.written_at,
-            }),
-        )
+        Ok(due_seq.map(|flushed_seq| UnflushedTail {
+            namespace: namespace.id(),
+            flushed: flushed_seq,
+            written_at: view.state.written_at,
+        }))
+    }
+
+    /// Whether a sweep pays for the listings of a collection. On a remote store, earlier sweeps have most likely collected a log
+    /// that has long stood still, so only a few sweeps look again.
+    fn may_have_garbage(&self, state: &State) -> bool {
+        let shared = &self.shared;
+        let still_ms = shared.clock.now().0.abs_diff(state.written_at.0);
+        shared.bucket.kind() != StoreKind::Http
+            || still_ms < SETTLED_MS.saturating_add(shared.options.history_ms)
+            || shared
+                .entropy
+                .next_u128()
+                .is_multiple_of(SWEEPS_PER_SETTLED_COLLECTION)
     }
 }

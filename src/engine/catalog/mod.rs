@@ -1,13 +1,14 @@
 //! The catalog: binds names to namespaces, and opens, creates, forks, deletes and reaps them.
 //!
 //! Owns: name records and the set of open namespaces. Must not know: queries, write requests.
-//! Read `registry.rs` first, then `name.rs` and `lifecycle.rs`.
+//! Read `registry.rs` first, then `opening.rs`, `name.rs` and `lifecycle.rs`.
 
 mod charge;
 mod clearing;
 mod fork;
 mod lifecycle;
 pub(crate) mod name;
+mod opening;
 mod pager;
 mod reap;
 mod registry;
@@ -23,8 +24,8 @@ use tokio::sync::Mutex as AsyncMutex;
 use crate::error::{Code, Error, Result};
 use crate::namespace::{Namespace, NodeState};
 use crate::telemetry::metrics::usage::{Requests, Tally};
-use crate::types::NamespaceName;
 use crate::types::lock::{Mutex, RwLock};
+use crate::types::{NamespaceName, Timestamp};
 
 pub(crate) use self::charge::ModelCharge;
 pub use self::name::NamespacePage;
@@ -45,6 +46,8 @@ pub(crate) struct Catalog {
     open_locks: Mutex<BTreeMap<NamespaceName, Weak<AsyncMutex<()>>>>,
     /// Whether the reaper is running.
     is_reaping: AtomicBool,
+    /// The salt of the copies of slots.
+    started_at: Timestamp,
 }
 
 /// The outcome of one attempt at a request to a name.
@@ -69,6 +72,7 @@ impl<T> Attempt<T> {
 impl Catalog {
     pub(crate) fn new(shared: Arc<NodeState>) -> Self {
         Self {
+            started_at: shared.clock.now(),
             shared,
             open: RwLock::default(),
             open_locks: Mutex::default(),

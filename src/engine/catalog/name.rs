@@ -9,7 +9,7 @@ use crate::format::path::{self, NameKey};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
 use crate::lsm::invariant;
 use crate::runtime::{FailPoint, failpoint};
-use crate::store::{Bucket, GetOutcome, ListEntry, Ownership, create_once, read_verified};
+use crate::store::{Bucket, ListEntry, Ownership, StoreKind, create_once, read_verified};
 use crate::types::{NamespaceId, NamespaceName};
 
 /// Keys per list request.
@@ -58,8 +58,7 @@ pub(crate) async fn find_newest_record(
     name: &NamespaceName,
 ) -> Result<(u64, Option<Hint>)> {
     let prefix = path::name_prefix(name);
-    let hint_key = path::name_hint(name);
-    let (listing, hint) = futures::join!(bucket.list(&prefix, None, None), bucket.get(&hint_key));
+    let (listing, hint) = futures::join!(bucket.list(&prefix, None, None), read_hint(bucket, name));
     let listing = listing?;
     // Without the slash, the prefix is compared with the folder's own name.
     if !listing.is_empty()
@@ -80,13 +79,67 @@ pub(crate) async fn find_newest_record(
         ));
     }
     let record_number = newest_record(name, &listing)?;
-    // The hint is advisory, so ignore an unreadable one.
-    let hint = hint.ok().and_then(GetOutcome::found).and_then(|object| {
-        let hint: Hint = record::decode(&hint_key, &object.bytes).ok()?;
-        invariant::check(&hint.state, None).ok()?;
-        Some(hint)
-    });
     Ok((record_number, hint))
+}
+
+/// Reads the hint of a name. The hint is advisory, so an unreadable one is ignored.
+async fn read_hint(bucket: &dyn Bucket, name: &NamespaceName) -> Option<Hint> {
+    let key = path::name_hint(name);
+    let bytes = bucket.get(&key).await.ok()?.into_bytes()?;
+    let hint: Hint = record::decode(&key, &bytes).ok()?;
+    invariant::check(&hint.state, None).ok()?;
+    Some(hint)
+}
+
+/// The result of the first round trip to a name.
+pub(crate) struct FirstLook {
+    pub(crate) newest_record: u64,
+    /// The binding, unless the newest record is yet to be read.
+    pub(crate) binding: Option<NameBinding>,
+    pub(crate) hint: Option<Hint>,
+}
+
+/// Like [`find_newest_record`]. A remote store charges as much for a LIST as for a dozen reads, so there it lists only a name that
+/// has a second record, or whose objects disagree.
+pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<FirstLook> {
+    if bucket.kind() != StoreKind::Http {
+        let (newest_record, hint) = find_newest_record(bucket, name).await?;
+        return Ok(FirstLook {
+            newest_record,
+            binding: None,
+            hint,
+        });
+    }
+    let [first_key, second_key] = [1, 2].map(|number| path::name_record(name, number));
+    let (first, second, hint) = futures::join!(
+        bucket.get(&first_key),
+        bucket.get(&second_key),
+        read_hint(bucket, name)
+    );
+    let first_record = (first?.into_bytes()).map(|bytes| record::decode(&first_key, &bytes));
+    let hinted_id = hint.as_ref().map(|hint| hint.namespace);
+    let (newest_record, binding) = match (first_record, second?.is_missing()) {
+        (None, true) if hint.is_none() => (0, None),
+        (Some(Ok(NameRecord::Created { namespace: id })), true)
+            if hinted_id.is_none_or(|hinted_id| hinted_id == id) =>
+        {
+            let binding = NameBinding::Live {
+                id,
+                record: 1,
+                is_restore: false,
+            };
+            (1, Some(binding))
+        }
+        _ => {
+            let listing = bucket.list(&path::name_prefix(name), None, None).await?;
+            (newest_record(name, &listing)?, None)
+        }
+    };
+    Ok(FirstLook {
+        newest_record,
+        binding,
+        hint,
+    })
 }
 
 /// Resolves a name from its newest record. `hinted_id` is the incarnation in its hint. Errors: as `resolve`.

@@ -4,25 +4,20 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::FusedFuture;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use super::Catalog;
-use super::lifecycle::revive_log;
-use super::name::{self, NameBinding};
-use crate::boxed;
+use super::name;
+use super::opening::{LOOKUP_ATTEMPTS_MAX, NamespaceLookup};
 use crate::error::{Code, Error, Result};
-use crate::format::record::{self, Genesis, Hint, NameRecord};
+use crate::format::record::{self, Genesis, NameRecord};
 use crate::format::{Effects, path, wal as codec};
-use crate::lsm::naming::{self, Step};
 use crate::lsm::{Checkpoint, Entry, Rotation, State, settings};
 use crate::maintain;
 use crate::namespace::{
-    FreshView, Log, Namespace, NodeState, Prefetch, Speculation, TailAnchor, TailLoad, View,
-    admit_creation, load_tail, not_found, open_log, purge_marker_time, while_proving,
+    Log, Namespace, NodeState, Speculation, admit_creation, not_found, purge_marker_time,
 };
-use crate::runtime::clock::within_ms;
 use crate::store::{Ownership, StoreKind, create_once};
 use crate::telemetry::Span;
 use crate::types::encryption::EncryptionKey;
@@ -31,8 +26,6 @@ use crate::wal::{AppendStatus, Proof, Wal};
 
 /// Approximate size of the records that create a namespace.
 const CREATION_RECORDS_BYTES: usize = 4 << 10;
-/// Attempts per request when the name is concurrently rebound.
-const LOOKUP_ATTEMPTS_MAX: u32 = 5;
 
 impl Catalog {
     fn open_lock(&self, name: &NamespaceName) -> Arc<Mutex<()>> {
@@ -89,7 +82,7 @@ impl Catalog {
         }
         Ok(
             match Span::child("open")
-                .scope(self.resolve_live(name, work))
+                .scope(self.reopen_or_resolve(name, work))
                 .await?
             {
                 Ok(lookup) => {
@@ -99,6 +92,18 @@ impl Catalog {
                 Err(_next_record) => None,
             },
         )
+    }
+
+    /// Like `resolve_live`, for a namespace that is to stay open.
+    async fn reopen_or_resolve<T: Send>(
+        &self,
+        name: &NamespaceName,
+        work: Option<&dyn Speculation<T>>,
+    ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
+        match self.reopen(name, work).await {
+            Some(lookup) => Ok(Ok(lookup)),
+            None => self.resolve_live(name, work).await,
+        }
     }
 
     /// Opens a name, or creates it empty.
@@ -121,7 +126,7 @@ impl Catalog {
             if let Some(open) = self.get(name) {
                 return Ok(open);
             }
-            match self.resolve_live::<()>(name, None).await? {
+            match self.reopen_or_resolve::<()>(name, None).await? {
                 Ok(lookup) => return Ok(self.register(lookup.namespace)),
                 Err(next_record) => {
                     if let Some(key) = key {
@@ -158,7 +163,7 @@ impl Catalog {
         Ok(lookup.map(|lookup| lookup.namespace))
     }
 
-    /// Closes fully flushed namespaces unused for `idle_ms` and returns their count.
+    /// Closes the namespaces that await no flush and are unused for `idle_ms`, and returns their count.
     pub(crate) fn close_idle(&self, idle_ms: u64) -> u64 {
         let now = self.shared.clock.monotonic_ms();
         self.close_unused(|namespace| {
@@ -172,7 +177,13 @@ impl Catalog {
         let mut open = self.open.write();
         let n_open_before = open.len();
         // A handle that only the registry holds is unused, and the lock keeps it so.
-        open.retain(|_, namespace| Arc::strong_count(namespace) > 1 || !is_due(namespace));
+        open.retain(|_, namespace| {
+            let is_closed = Arc::strong_count(namespace) == 1 && is_due(namespace);
+            if is_closed {
+                self.remember(namespace);
+            }
+            !is_closed
+        });
         let n_closed = n_open_before - open.len();
         let metrics = &self.shared.metrics;
         metrics.namespace.open_namespaces.sub(n_closed as i64);
@@ -228,118 +239,12 @@ impl Catalog {
                 break;
             }
             if let Some(closed) = open.remove(&name) {
+                self.remember(&closed);
                 tail_bytes = tail_bytes.saturating_sub(closed.view().tail.memory_bytes);
                 let metrics = &self.shared.metrics.namespace;
                 metrics.open_namespaces.dec();
                 metrics.closed_total.inc();
             }
-        }
-    }
-
-    /// Opens an incarnation in any lifecycle state, without registering it.
-    pub(crate) async fn open_incarnation(
-        &self,
-        name: &NamespaceName,
-        id: NamespaceId,
-        record: u64,
-    ) -> Result<Arc<Namespace>> {
-        let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(id));
-        let began_ms = shared.clock.monotonic_ms();
-        let log = open_log(&shared, &wal, None).await?;
-        let name_record = (name.clone(), record);
-        Ok(Namespace::new(shared, name_record, wal, log, began_ms))
-    }
-
-    /// Opens the incarnation a name resolves to. The inner `Err` is the number of the record that would create one.
-    #[boxed]
-    pub(super) async fn resolve_live<T: Send>(
-        &self,
-        name: &NamespaceName,
-        work: Option<&dyn Speculation<T>>,
-    ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
-        let lookup = self.resolve(name, work).await;
-        self.shared
-            .store_health
-            .unreadable_namespaces
-            .record_outcome(name, &lookup);
-        lookup
-    }
-
-    async fn resolve<T: Send>(
-        &self,
-        name: &NamespaceName,
-        work: Option<&dyn Speculation<T>>,
-    ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
-        let bucket = &*self.shared.bucket;
-        for _ in 0..LOOKUP_ATTEMPTS_MAX {
-            let (newest, hint) = name::find_newest_record(bucket, name).await?;
-            let hinted_id = hint.as_ref().map(|hint| hint.namespace);
-            let prefetch = work.zip(hint.as_ref());
-            let prefetch = prefetch.map(|(work, hint)| work.prefetch(&hint.state.schema));
-            let (binding, unverified) = futures::join!(
-                name::read_binding(bucket, name, newest, hinted_id),
-                self.open_from_hint((name, newest), hint, prefetch)
-            );
-            let (id, record, is_restore) = match binding? {
-                NameBinding::Nothing { next_record } => return Ok(Err(next_record)),
-                NameBinding::Live {
-                    id,
-                    record,
-                    is_restore,
-                } => (id, record, is_restore),
-            };
-            let verified_lookup = match unverified.filter(|(namespace, _)| namespace.id() == id) {
-                Some((namespace, anchor)) => verify_hint(namespace, &anchor, work).await?,
-                None => None,
-            };
-            let lookup = match verified_lookup {
-                Some(lookup) => lookup,
-                None => {
-                    let open_result = self.open_incarnation(name, id, record).await?;
-                    let view = open_result.view();
-                    NamespaceLookup::opened(open_result, view, None)
-                }
-            };
-            let state = Arc::clone(&lookup.namespace.view().state);
-            // Complete any interrupted delete or undelete, then resolve again.
-            match naming::next_step(record, is_restore, &state) {
-                Step::Serve => return Ok(Ok(lookup)),
-                Step::FreeName(next_record) => self.free_name(name, id, next_record, None).await?,
-                Step::Revive(record) => match revive_log(&lookup.namespace, record).await {
-                    Err(error) if error.code() != Code::NamespaceReaped => return Err(error),
-                    _ => {}
-                },
-            }
-        }
-        Err(Error::unavailable(format!(
-            "namespace `{name}` was created and dropped {LOOKUP_ATTEMPTS_MAX} times during this request"
-        )))
-    }
-
-    /// Opens an incarnation from an unverified hint. Returns `None` if the hint is unusable.
-    async fn open_from_hint(
-        &self,
-        (name, record): (&NamespaceName, u64),
-        hint: Option<Hint>,
-        prefetch: Option<Prefetch>,
-    ) -> Option<(Arc<Namespace>, TailAnchor)> {
-        let Hint { namespace, state } = hint?;
-        let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(namespace));
-        let prefetch_segments = async {
-            if let Some(prefetch) = prefetch
-                && shared.bucket.kind() == StoreKind::Http
-            {
-                shared.open_segments(&state, &prefetch.among(&state)).await;
-            }
-        };
-        let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), prefetch_segments);
-        match loaded {
-            // A time of 0 marks the view as never proven.
-            Ok(TailLoad::Loaded(log, anchor)) => {
-                let name_record = (name.clone(), record);
-                Some((Namespace::new(shared, name_record, wal, *log, 0), anchor))
-            }
-            Ok(TailLoad::MissingSlot(_)) | Err(_) => None,
         }
     }
 
@@ -366,14 +271,15 @@ impl Catalog {
         let create_record = NameRecord::Created { namespace: id };
         match name::put_record(bucket, name, record, create_record).await? {
             Ownership::Ours => {
-                let (shared, name_record) = (Arc::clone(&self.shared), (name.clone(), record));
-                Ok(Some(Namespace::new(
-                    shared,
-                    name_record,
-                    wal,
-                    log,
-                    began_ms,
-                )))
+                let state = Arc::clone(&log.state);
+                let name_record = (name.clone(), record);
+                let namespace =
+                    Namespace::new(Arc::clone(&self.shared), name_record, wal, log, began_ms);
+                // The namespace may never be flushed, and opening it without a hint takes two listings.
+                if bucket.kind() == StoreKind::Http {
+                    maintain::refresh_hint(&namespace, &state).await;
+                }
+                Ok(Some(namespace))
             }
             Ownership::Other(_) => {
                 // No name will ever resolve to it. If this fails, an object or two leak.
@@ -383,68 +289,6 @@ impl Catalog {
             }
         }
     }
-}
-
-/// An open namespace, and the result already computed for the caller, if any.
-pub(crate) struct NamespaceLookup<T> {
-    pub(crate) namespace: Arc<Namespace>,
-    /// The newest view, if this call opened the namespace.
-    pub(crate) opened: Option<FreshView<T>>,
-}
-
-impl<T> NamespaceLookup<T> {
-    fn open(namespace: Arc<Namespace>) -> Self {
-        Self {
-            namespace,
-            opened: None,
-        }
-    }
-
-    fn opened(namespace: Arc<Namespace>, view: Arc<View>, early_result: Option<T>) -> Self {
-        Self {
-            namespace,
-            opened: Some(FreshView {
-                view,
-                early: early_result,
-            }),
-        }
-    }
-}
-
-/// Catches up a namespace opened from a hint while running `work` on it. `None` if the hint does not match the log.
-async fn verify_hint<T: Send>(
-    namespace: Arc<Namespace>,
-    anchor: &TailAnchor,
-    work: Option<&dyn Speculation<T>>,
-) -> Result<Option<NamespaceLookup<T>>> {
-    let hinted_view = namespace.view();
-    let newest_view =
-        async { futures::try_join!(namespace.refresh(), anchor.holds(&namespace.wal)) };
-    let is_hint_current =
-        |(view, anchor_holds): &(Arc<View>, bool)| *anchor_holds && view.seq == hinted_view.seq;
-    let ((view, anchor_holds), early_result) = match work {
-        Some(work) => {
-            let (clock, mut run) = (
-                &namespace.shared.clock,
-                work.speculate(&namespace, &hinted_view).fuse(),
-            );
-            let began_ms = clock.monotonic_ms();
-            let outcome = while_proving(newest_view, is_hint_current, (&mut run).boxed()).await?;
-            let (view, anchor_holds) = &outcome.0;
-            if *anchor_holds
-                && !run.is_terminated()
-                && namespace.shared.bucket.kind() == StoreKind::Http
-            {
-                // The run on the newest view needs mostly the same bytes, so those in flight are awaited while it finds its live rows.
-                let run = within_ms(clock.monotonic_ms().saturating_sub(began_ms), run);
-                drop(futures::join!(run, namespace.live_rows(view)));
-            }
-            outcome
-        }
-        None => (newest_view.await?, None),
-    };
-    Ok(anchor_holds
-        .then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early_result.flatten())))
 }
 
 /// Writes the first slot of an empty incarnation.

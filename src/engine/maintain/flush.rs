@@ -62,7 +62,9 @@ pub(super) fn consider_flush(namespace: &Arc<Namespace>, view: &View) {
     if is_tail_full(namespace, view) {
         flush_soon(namespace);
     } else if view.tail.is_touched() {
-        flush_by_age(namespace);
+        if namespace.flushed_seq_if_due(view).is_some() {
+            flush_by_age(namespace);
+        }
         if has_large_tail(namespace, view) {
             flush_at_pause(namespace);
         }
@@ -167,7 +169,7 @@ fn flush_by_age(namespace: &Arc<Namespace>) {
     if !namespace.flusher.has_age_timer.swap(true, Ordering::AcqRel) {
         flush_after(
             namespace,
-            namespace.shared.options.flush_age_ms,
+            namespace.shared.options.flush_delay_ms(),
             |flusher| &flusher.has_age_timer,
         );
     }

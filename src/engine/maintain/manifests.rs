@@ -30,6 +30,14 @@ pub(crate) async fn put_manifest(namespace: &Namespace, state: &State) {
     }
 }
 
+/// Writes the hint of a name without a manifest. A failure is only logged.
+pub(crate) async fn refresh_hint(namespace: &Namespace, state: &State) {
+    let bucket = &*namespace.shared.bucket;
+    if let Err(error) = manifest::put_hint(bucket, namespace.id(), &namespace.name, state).await {
+        tracing::info!(namespace = %namespace.name, error = %error.chain(), "cannot write the hint");
+    }
+}
+
 /// Writes a manifest that something will depend on, without its copies. Errors: `Unavailable`, `OutcomeUnknown`; `Corrupted`.
 pub(crate) async fn create_manifest(
     shared: &NodeState,

@@ -51,7 +51,7 @@ pub(crate) use self::flush::{
     is_tail_full,
 };
 pub(crate) use self::holders::{change_snapshots, contended_error};
-pub(crate) use self::manifests::{create_manifest, list_manifests, put_manifest};
+pub(crate) use self::manifests::{create_manifest, list_manifests, put_manifest, refresh_hint};
 pub(crate) use self::snapshot::{
     check_writable, checkpoint, create_snapshot, delete_snapshot, restore,
 };

@@ -8,14 +8,14 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::commit::append_plain;
 use super::manifests::{
-    delete_manifests, list_manifests, load_manifest, retained_manifests, skip_unrecognized,
+    delete_manifests, list_manifests, load_manifest, refresh_hint, retained_manifests,
+    skip_unrecognized,
 };
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::format::{path, wal as codec};
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
-use crate::manifest;
 use crate::namespace::{AppendAttempt, Namespace, NodeState};
 use crate::runtime::{FailPoint, failpoint};
 use crate::store::{GetOutcome, ListEntry, Provider, StoreKind};
@@ -186,17 +186,10 @@ async fn append_truncation(
         AppendAttempt::Committed(..) => {
             drop(guard);
             let state = Arc::clone(&namespace.view().state);
+            // A truncation is often the last entry of an idle namespace. Each slot after the hint costs its cold queries a round trip.
             refresh_hint(namespace, &state).await;
             Ok(state.floor)
         }
-    }
-}
-
-/// A truncation is often the last entry of an idle namespace. Each slot after the hint costs its cold queries a round trip.
-async fn refresh_hint(namespace: &Namespace, state: &State) {
-    let bucket = &*namespace.shared.bucket;
-    if let Err(error) = manifest::put_hint(bucket, namespace.id(), &namespace.name, state).await {
-        tracing::info!(namespace = %namespace.name, error = %error.chain(), "cannot write the hint");
     }
 }
 

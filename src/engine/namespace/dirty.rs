@@ -1,6 +1,6 @@
 //! Tracking of unflushed rows.
 //!
-//! Commits note the namespaces in which they leave unflushed rows. The finder (`src/engine/background/`) publishes these notes as
+//! Commits note the namespaces in which they leave rows that await a flush. The finder (`src/engine/background/`) publishes these notes as
 //! dirty hints. A node that scales to zero has no finder, and publishes them before it answers. It also notes the backfills,
 //! index builds and merges that it leaves to `elacsym maintain`.
 
@@ -17,6 +17,7 @@ use crate::format::dirty::{self, DirtyHint, DirtyNamespace};
 use crate::format::path::{self, DirtyKey};
 use crate::lsm::Entry;
 use crate::lsm::state::Lifecycle;
+use crate::store::StoreKind;
 use crate::types::embedding::Backfill;
 use crate::types::{NamespaceId, NamespaceName, WalSeq, limits};
 
@@ -81,10 +82,25 @@ impl NodeState {
 }
 
 impl Namespace {
-    /// Tracks the age of unflushed rows as views are published.
+    /// Returns the view's flushed seq if its tail is to be flushed by age.
+    ///
+    /// On a remote store, a flush takes about ten writes. So a tail stays in the log while opening it costs much less than that, unless
+    /// `flush.age` promises a flush. A node that scales to zero opens its namespaces too often.
+    pub(crate) fn flushed_seq_if_due(&self, view: &View) -> Option<WalSeq> {
+        let flushed_seq = flushed_seq_if_dirty(view)?;
+        let options = &self.shared.options;
+        let is_promised = options.flush_age_ms > 0 || options.scales_to_zero;
+        let pays = self.shared.bucket.kind() != StoreKind::Http
+            || view.seq.0.saturating_sub(flushed_seq.0) >= limits::FLUSH_PAYS_SLOTS
+            || view.tail.memory_bytes >= limits::REQUEST_PRICE_BYTES;
+        (is_promised || pays).then_some(flushed_seq)
+    }
+
+    /// Tracks the age of the rows that await a flush as views are published.
     pub(super) fn track_dirty_age(&self, view: &View) {
-        let first_unflushed_seq =
-            flushed_seq_if_dirty(view).map_or(0, |flushed_seq| flushed_seq.0.saturating_add(1));
+        let first_unflushed_seq = self
+            .flushed_seq_if_due(view)
+            .map_or(0, |flushed_seq| flushed_seq.0.saturating_add(1));
         if self
             .dirty
             .first_unflushed_seq
@@ -105,9 +121,9 @@ impl Namespace {
         (since_ms != NO_UNFLUSHED_ROWS).then_some(since_ms)
     }
 
-    /// Records, once per flush, that this node committed unflushed rows. Makes no store requests.
+    /// Records, once per flush, that this node committed rows which await a flush. Makes no store requests.
     pub(super) fn note_dirty(&self, view: &View) {
-        if let Some(flushed_seq) = flushed_seq_if_dirty(view) {
+        if let Some(flushed_seq) = self.flushed_seq_if_due(view) {
             self.note_maybe_dirty(flushed_seq);
         }
     }

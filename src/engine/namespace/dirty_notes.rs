@@ -52,7 +52,7 @@ impl DirtyNotes {
 /// Dirty tracking for one namespace handle.
 #[derive(Debug)]
 pub(crate) struct DirtyTracker {
-    /// Time this node first saw unflushed rows, or `NO_UNFLUSHED_ROWS`.
+    /// Time this node first saw rows that await a flush, or `NO_UNFLUSHED_ROWS`.
     pub(super) since_ms: AtomicU64,
     /// The flushed seq preceding those rows, plus one, or 0 if there are none. Older views cannot supply it, since views
     /// share the tail's touched ids.

@@ -100,6 +100,19 @@ impl Namespace {
         }
     }
 
+    /// Whether the published view is the newest. Unlike `current_view`, never catches up. Errors: as `Wal::probe`. Cancel safe.
+    pub(crate) async fn is_current(&self) -> Result<bool> {
+        let began_ms = self.shared.clock.monotonic_ms();
+        let view = self.view();
+        let ProbeOutcome::Current { proof } = self.wal.probe(view.probe, view.proof()).await?
+        else {
+            return Ok(false);
+        };
+        view.renew(proof);
+        self.mark_proven(began_ms);
+        Ok(true)
+    }
+
     /// Joins the pending poll, or starts one that probes after `delay_ms`. Errors and cancel safety: as `live_view`.
     pub(crate) async fn next_poll(self: &Arc<Self>, delay_ms: u64) -> Result<Arc<View>> {
         let round = {

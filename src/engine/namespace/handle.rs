@@ -155,7 +155,7 @@ impl Namespace {
     }
 
     /// Whether the view was last proven current before the node emptied its caches, and so may show erased documents.
-    pub(super) fn predates_clearing(&self) -> bool {
+    pub(crate) fn predates_clearing(&self) -> bool {
         let proven_at_ms = self.proven_at_ms.load(Ordering::Acquire);
         self.shared.has_cleared_since(proven_at_ms)
     }

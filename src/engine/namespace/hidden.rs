@@ -17,7 +17,7 @@ use crate::format::segment::Schedule;
 use crate::lsm::Segment;
 use crate::rows;
 use crate::segment::{SegmentBatch, SegmentReader};
-use crate::store::cache::{Purpose, ScanShare};
+use crate::store::cache::Purpose;
 use crate::types::DocId;
 use crate::types::system::{Cutoff, Cutoffs};
 
@@ -121,9 +121,9 @@ impl Namespace {
                 &segment_batch.batch,
             ))))
         };
-        let uncached_scan = Purpose::Scan(ScanShare::new(0));
+        let purpose = Purpose::load();
         reader
-            .columns(&[], true, Some(due_rows.into()), &uncached_scan, ids)
+            .columns(&[], true, Some(due_rows.into()), &purpose, ids)
             .await?
             .try_concat()
             .await

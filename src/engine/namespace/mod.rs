@@ -36,6 +36,7 @@ mod results;
 mod searches;
 mod sharing;
 mod sizes;
+mod slot_copies;
 mod speculate;
 mod thesaurus;
 mod turns;
@@ -66,6 +67,7 @@ pub(crate) use self::node::{
 pub use self::node::{QuotaSource, WarmProgress, World};
 pub(crate) use self::node::{admit_creation, inherit_creation_guard};
 pub(crate) use self::open::{TailAnchor, TailLoad, load_tail, open_log, open_log_at};
+pub(crate) use self::options::flush_delay_ms;
 pub use self::options::{
     BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, VectorIndexOptions,
     WriteLimits,
@@ -80,6 +82,7 @@ pub(crate) use self::queue::{Forwarder, WriteReply, WriteRequest, WriteTerms};
 pub(crate) use self::results::Repetition;
 pub(crate) use self::searches::SEARCHED_WITHIN_MS;
 pub(crate) use self::sizes::SizeBasis;
+pub(crate) use self::slot_copies::SlotCopies;
 pub(crate) use self::speculate::{FreshView, Speculation, while_proving};
 pub(crate) use self::view::View;
 pub(crate) use self::visibility::{Period, Visibility};

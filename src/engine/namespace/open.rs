@@ -7,6 +7,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::log::Log;
 use super::node::NodeState;
+use super::slot_copies::{SlotCopies, TailSlot};
 use crate::boxed;
 use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
@@ -16,7 +17,7 @@ use crate::manifest::{self, LoadOptions, Origin};
 use crate::types::{SlotName, WalSeq};
 use crate::wal::{AdvanceOutcome, Wal};
 
-/// Slots read at once: the merges after a load leave dozens, and each further wave delays the first query.
+/// Slots read at once: each further wave delays the first query.
 const SLOTS_IN_FLIGHT: usize = 128;
 /// Attempts to open a log that is concurrently truncated or does not match the base state.
 const OPEN_ATTEMPTS_MAX: u32 = 8;
@@ -136,7 +137,7 @@ fn mismatch_error(wal: &Wal, seq: WalSeq, slot: SlotName) -> Error {
 }
 
 async fn open_from(wal: &Wal, base: State, until_seq: WalSeq) -> Result<OpenOutcome> {
-    let (mut log, tail_anchor) = match load_tail(wal, base).await? {
+    let (mut log, tail_anchor) = match load_tail(wal, base, None).await? {
         TailLoad::Loaded(log, tail_anchor) => (*log, tail_anchor),
         TailLoad::MissingSlot(slot) => return Ok(OpenOutcome::Mismatch(slot)),
     };
@@ -184,6 +185,7 @@ pub(crate) enum TailLoad {
 /// The anchor of the slots that a tail was loaded from.
 pub(crate) struct TailAnchor {
     oldest_anchor: Anchor,
+    /// Whether any slot came from the store.
     has_slots: bool,
 }
 
@@ -195,16 +197,29 @@ impl TailAnchor {
     }
 }
 
-/// Reads the tail of a state. Errors: `Unavailable`; `Corrupted` naming the slot. Cancel safe.
-pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
+/// Reads the tail of a state. Only a state that this process has verified may use `copies`.
+///
+/// Errors: `Unavailable`; `Corrupted` naming the slot. Cancel safe.
+pub(crate) async fn load_tail(
+    wal: &Wal,
+    base: State,
+    copies: Option<SlotCopies<'_>>,
+) -> Result<TailLoad> {
     let oldest_anchor = base.tail_anchor();
-    let slots = match base.life {
+    let tail_slots = match base.life {
         Lifecycle::Reaped => Vec::new(),
-        _ => match read_tail_slots(wal, &base).await? {
+        _ => match read_tail_slots(wal, &base, copies).await? {
             TailSlots::All(slots) => slots,
             TailSlots::MissingSlot(slot) => return Ok(TailLoad::MissingSlot(slot)),
         },
     };
+    let has_slots = tail_slots.iter().any(|tail_slot| !tail_slot.is_copy);
+    let slots: Vec<(Slot, ApplyOutcome)> = (tail_slots.into_iter())
+        .map(|tail_slot| tail_slot.slot)
+        // Only writes have rows, and a correct writer never appends one that has no effect.
+        .filter(|slot| matches!(slot.entry, Entry::Write(_)))
+        .map(|slot| (slot, ApplyOutcome::Effective))
+        .collect();
     let state = Arc::new(base);
     let mut log = Log::flushed(Arc::clone(&state));
     if let Err(error) = log.adopt(state, &slots) {
@@ -218,7 +233,6 @@ pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
             )))
         };
     }
-    let has_slots = !slots.is_empty();
     Ok(TailLoad::Loaded(
         Box::new(log),
         TailAnchor {
@@ -238,36 +252,38 @@ fn anchor_slot(anchor: Anchor, next_slot: SlotName) -> SlotName {
 
 /// The tail slots that a state covers.
 enum TailSlots {
-    All(Vec<(Slot, ApplyOutcome)>),
+    All(Vec<TailSlot>),
     /// This slot is missing.
     MissingSlot(SlotName),
 }
 
 /// Reads the tail slots that the state already covers.
-async fn read_tail_slots(wal: &Wal, base: &State) -> Result<TailSlots> {
-    let seqs = base.flushed_seq.0 + 1..=base.seq.0;
-    // State invariants guarantee a slot for each seq.
-    let slots = seqs.map(|seq| base.slot_of(WalSeq(seq)).ok_or(base.next_slot()));
-    let slot_reads: Vec<std::result::Result<Slot, SlotName>> = stream::iter(slots)
-        .map(|slot| async move {
-            Ok::<_, Error>(match slot {
-                Ok(slot) => wal.read_slot(slot).await?.ok_or(slot),
-                Err(lost) => Err(lost),
-            })
+async fn read_tail_slots(
+    wal: &Wal,
+    base: &State,
+    copies: Option<SlotCopies<'_>>,
+) -> Result<TailSlots> {
+    let batches: Vec<_> = base.unflushed_batches().collect();
+    let slot_reads: Vec<std::result::Result<TailSlot, SlotName>> = stream::iter(batches)
+        .map(|(seq, batch)| async move {
+            // State invariants guarantee a slot for each seq.
+            let Some(name) = base.slot_of(seq) else {
+                return Ok::<_, Error>(Err(base.next_slot()));
+            };
+            let tail_slot = match copies.zip(batch) {
+                Some((copies, batch)) => copies.read(wal, name, batch).await?,
+                None => wal.read_slot(name).await?.map(|slot| TailSlot {
+                    slot,
+                    is_copy: false,
+                }),
+            };
+            Ok(tail_slot.ok_or(name))
         })
         .buffered(SLOTS_IN_FLIGHT)
         .try_collect()
         .await?;
-    let slots_or_gap: std::result::Result<Vec<Slot>, SlotName> = slot_reads.into_iter().collect();
-    Ok(match slots_or_gap {
+    Ok(match slot_reads.into_iter().collect() {
+        Ok(slots) => TailSlots::All(slots),
         Err(slot) => TailSlots::MissingSlot(slot),
-        Ok(slots) => TailSlots::All(
-            slots
-                .into_iter()
-                // Only writes have rows, and a correct writer never appends one that has no effect.
-                .filter(|slot| matches!(slot.entry, Entry::Write(_)))
-                .map(|slot| (slot, ApplyOutcome::Effective))
-                .collect(),
-        ),
     })
 }

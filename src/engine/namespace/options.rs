@@ -36,7 +36,7 @@ pub struct EngineOptions {
     pub growth_bytes: u64,
     /// Number of unflushed slots that triggers a flush. 0 selects a default for the kind of store.
     pub flush_slots: u64,
-    /// Maximum delay between a write and its flush, in milliseconds.
+    /// Maximum delay between a write and its flush, in milliseconds. 0 selects an hour, on a remote store only for a tail whose flush pays.
     pub flush_age_ms: u64,
     /// Log block rotation for namespaces that this engine creates.
     pub rotation: Rotation,
@@ -69,6 +69,8 @@ pub struct EngineOptions {
     pub open_namespaces_max: usize,
     /// Memory for blocks and footers of segments, bytes.
     pub cache_bytes: u64,
+    /// The bytes that cost as much as a request to a remote store.
+    pub request_price_bytes: u64,
     /// Size of the result cache, in bytes; 0 disables it. Off unless set, so that repeating a query measures it.
     pub result_cache_bytes: u64,
     /// Maximum concurrent queries.
@@ -91,6 +93,14 @@ pub struct EngineOptions {
     pub models: Vec<ModelSettings>,
     /// The receiver of their calls in place of HTTP, for simulations.
     pub model_endpoint: Option<Arc<dyn ModelEndpoint>>,
+}
+
+/// The delay that a setting of `flush.age` stands for, in milliseconds.
+pub(crate) fn flush_delay_ms(flush_age_ms: u64) -> u64 {
+    match flush_age_ms {
+        0 => limits::FLUSH_AGE_MS,
+        age_ms => age_ms,
+    }
 }
 
 /// Backup settings.
@@ -120,6 +130,11 @@ pub struct RemoteOptions {
 }
 
 impl EngineOptions {
+    /// The age at which a tail that awaits a flush gets it, in milliseconds.
+    pub(crate) fn flush_delay_ms(&self) -> u64 {
+        flush_delay_ms(self.flush_age_ms)
+    }
+
     /// Checks that this node may write branches, copies, snapshots and restores.
     pub(crate) fn check_checkpoints(&self) -> Result<()> {
         match self.format_level {
@@ -331,7 +346,7 @@ impl Default for EngineOptions {
             bulk_bytes: limits::BULK_BYTES,
             growth_bytes: limits::INFLIGHT_BODY_BYTES,
             flush_slots: 0,
-            flush_age_ms: limits::FLUSH_AGE_MS,
+            flush_age_ms: 0,
             rotation: Rotation::default(),
             keep_blocks: limits::KEEP_BLOCKS,
             history_ms: limits::HISTORY_MS,
@@ -345,6 +360,7 @@ impl Default for EngineOptions {
             gc: GarbageCollection::default(),
             open_namespaces_max: limits::OPEN_NAMESPACES_MAX,
             cache_bytes: limits::CACHE_BYTES_DEFAULT_MAX,
+            request_price_bytes: limits::REQUEST_PRICE_BYTES,
             result_cache_bytes: 0,
             max_concurrent_queries: 64,
             query_bytes: limits::QUERY_BYTES_DEFAULT,

@@ -18,7 +18,7 @@ use crate::filter::RowMask;
 use crate::lsm::{Checkpoint, Segment};
 use crate::rows;
 use crate::segment::{SegmentBatch, SegmentReader};
-use crate::store::cache::{Purpose, ScanShare};
+use crate::store::cache::Purpose;
 use crate::types::quota::Footprint;
 use crate::types::{AttrId, NamespaceName};
 
@@ -221,8 +221,8 @@ async fn read_bytes(reader: &SegmentReader, mask: &RowMask) -> Result<u64> {
     // A segment has fewer than 2^32 rows.
     let row_numbers = mask.iter().map(|row| row as u32).collect();
     let bytes = |read: SegmentBatch| Ok(rows::logical_bytes(&read.batch));
-    let uncached_scan = Purpose::Scan(ScanShare::new(0));
-    let sizes = reader.columns(&attrs, true, Some(row_numbers), &uncached_scan, bytes);
+    let purpose = Purpose::load();
+    let sizes = reader.columns(&attrs, true, Some(row_numbers), &purpose, bytes);
     let sizes: Vec<u64> = sizes.await?.try_collect().await?;
     Ok(sizes.iter().sum())
 }

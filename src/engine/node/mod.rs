@@ -3,13 +3,18 @@
 //! Owns: the layers of the store, its checks, start and shutdown. Must not know: HTTP, the command line, the builders of `db`.
 //! Read [`Node`] first, then `parts.rs` and `preflight.rs`.
 
+#[cfg(feature = "disk-cache")]
+mod disk_cache;
+#[cfg(not(feature = "disk-cache"))]
+mod no_disk_cache;
 mod options;
 mod parts;
 pub mod preflight;
 
-use std::path::Path;
 use std::sync::Arc;
 
+#[cfg(not(feature = "disk-cache"))]
+use self::no_disk_cache as disk_cache;
 use self::options::{background_options, engine_options};
 use crate::background::Background;
 use crate::boxed;
@@ -38,9 +43,20 @@ impl Node {
     /// Builds a long-lived node, with the disk cache if one is configured.
     #[boxed]
     pub async fn open(settings: &Settings, node_parts: &Parts) -> Result<Self> {
-        let disk = match &settings.cache.disk_path {
-            Some(path) => disk_cache(Path::new(path), settings.cache.disk_bytes).await?,
-            None => None,
+        Self::new(
+            settings,
+            node_parts,
+            disk_cache::configured(settings).await?,
+        )
+    }
+
+    /// Like [`Self::open`], and on a remote store with a disk cache in the default place. Only a server follows the erasures of other
+    /// nodes, which that cache must not outlast.
+    #[boxed]
+    pub async fn open_server(settings: &Settings, node_parts: &Parts) -> Result<Self> {
+        let disk = match settings.cache.disk_path {
+            Some(_) => disk_cache::configured(settings).await?,
+            None => disk_cache::by_default(settings, node_parts).await,
         };
         Self::new(settings, node_parts, disk)
     }
@@ -135,30 +151,6 @@ impl Drop for Node {
         // The engine's tasks keep it alive until they are told to stop.
         self.engine.drain();
     }
-}
-
-/// Opens the disk cache. If its directory is unusable, the node runs without it.
-#[cfg(feature = "disk-cache")]
-async fn disk_cache(path: &Path, bytes: u64) -> Result<Option<Arc<dyn Disk>>> {
-    match store::cache::CacheFolder::open(path, bytes).await {
-        Ok(folder) => Ok(Some(Arc::new(folder))),
-        Err(error) => {
-            tracing::warn!(error = error.chain(), "serving without a cache on disk");
-            Ok(None)
-        }
-    }
-}
-
-#[cfg(not(feature = "disk-cache"))]
-async fn disk_cache(_: &Path, _: u64) -> Result<Option<Arc<dyn Disk>>> {
-    use crate::error::{Code, Error, ErrorKind};
-
-    let message = "`cache.disk_path` needs the `disk-cache` feature of elacsym-engine";
-    Err(Error::new(
-        ErrorKind::InvalidRequest,
-        Code::InvalidConfig,
-        message,
-    ))
 }
 
 /// Removes files that crashed writers left in a local directory. Runs in the background.

@@ -10,6 +10,7 @@ use crate::lsm::erasure_rules::Deadline;
 use crate::lsm::{Policy, Rotation};
 use crate::runtime::memory::budgets;
 use crate::store::StoreOptions;
+use crate::store::cache::ReadRule;
 
 pub(super) fn background_options(settings: &Settings) -> BackgroundOptions {
     let background = &settings.background;
@@ -83,6 +84,10 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         gc: gc_options(&settings.gc),
         open_namespaces_max: settings.background.open_namespaces_max,
         cache_bytes: budgets.cache_bytes,
+        request_price_bytes: ReadRule::request_price_bytes(
+            settings.usage.read_price.get(),
+            settings.usage.transfer_price.get(),
+        ),
         result_cache_bytes: settings.cache.result_bytes,
         max_concurrent_queries: settings.query.max_concurrent,
         query_queue_ms: settings.query.max_queue_ms,

@@ -5,7 +5,7 @@
 //! `source/`. `scan/` filters and sorts, `vector/` finds the nearest rows, `text/` loads posting lists, `aggregate/` counts and sums.
 //! `matching.rs` serves writes by filter, `changes/` differences between states, `explain/` plans and explanations, `estimate/`
 //! predicted costs, `recall/` recall measurement, `shards/` queries on several servers, `union.rs` those over several namespaces,
-//! `ranking/` the steps after a search, and `warmup.rs` loads hot vectors into memory.
+//! `ranking/` the steps after a search, `warmup.rs` loads hot vectors into memory, and `whole_files.rs` hot files into the cache.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
@@ -39,6 +39,7 @@ pub(crate) mod union;
 mod vector;
 mod view;
 mod warmup;
+mod whole_files;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

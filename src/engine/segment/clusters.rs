@@ -9,7 +9,6 @@ use super::reader::SegmentReader;
 use super::resident::Codes;
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
-use crate::store::cache::Admission;
 use crate::types::{AttrId, DistanceMetric};
 use crate::vector::ivf::Slots;
 
@@ -125,7 +124,7 @@ impl SegmentReader {
         pieces.sort_unstable_by_key(|piece| piece.start);
         pieces.dedup();
         // Cache regardless of size: the next query will reuse some of it.
-        let piece_bytes = self.index_pieces(&files, &pieces, Admission::Keep).await?;
+        let piece_bytes = self.index_pieces(&files, &pieces).await?;
         let slice = |codes: &Range<u64>| {
             let piece_index = pieces.partition_point(|piece| piece.end <= codes.start);
             let offset = |at_byte: u64| (at_byte - pieces[piece_index].start) as usize;

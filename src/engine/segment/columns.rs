@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::format::segment::{ColumnRead, ColumnStep};
 use crate::rows;
 use crate::runtime::Permit;
-use crate::store::cache::{Purpose, ScanShare};
+use crate::store::cache::Purpose;
 use crate::types::AttrId;
 
 /// Approximate decompressed size of a window, which one decoder holds.
@@ -119,11 +119,10 @@ pub struct SegmentBatch {
 }
 
 impl SegmentReader {
-    /// Streams the ids of all rows without caching them. Errors and cancel safety: as `columns`.
+    /// Streams the ids of all rows without caching them in memory. Errors and cancel safety: as `columns`.
     pub async fn id_columns(&self) -> Result<BoxStream<'static, Result<ArrayRef>>> {
         let ids = |read: SegmentBatch| rows::detached(rows::id_column(&read.batch));
-        let uncached_scan = Purpose::Scan(ScanShare::new(0));
-        self.columns(&[], true, None, &uncached_scan, ids).await
+        self.columns(&[], true, None, &Purpose::load(), ids).await
     }
 
     /// Reads attributes of the sorted `rows`, or of all rows, and calls `map_batch` per batch on the compute pool. Results are in

@@ -12,13 +12,10 @@ use crate::boxed;
 use crate::error::Result;
 use crate::format::segment::{IdBlock, IdFilter, IdRead};
 use crate::store::StoreKind;
-use crate::store::cache::Admission;
-use crate::types::{DocId, limits};
+use crate::types::DocId;
 
 /// Bytes of id blocks per fetch, so that a large lookup holds at most 32 MiB.
 const ID_FETCH_BYTES: u64 = 16 << 20;
-/// The most bytes between id blocks that a lookup fetches to save requests.
-const ID_GAPS_BYTES: u64 = 512 << 10;
 /// Id fetches in flight.
 const ID_FETCH_CONCURRENCY: usize = 2;
 /// The cost of looking up an id, in bytes of a scan.
@@ -27,23 +24,6 @@ const ID_LOOKUP_BYTES: u64 = 1 << 10;
 const UNFILTERED_ID_BYTES: u64 = 8 << 10;
 /// Maximum id blocks to prefetch speculatively.
 const PREFETCH_ID_BLOCKS_MAX: usize = 32;
-
-/// The widest gap between ascending ranges that a request may span: the narrow ones first, while they fit their budget together.
-fn widest_gap(ranges: &[Range<u64>]) -> u64 {
-    let gaps = ranges
-        .windows(2)
-        .map(|pair| pair[1].start.saturating_sub(pair[0].end));
-    let mut gaps: Vec<u64> = gaps
-        .filter(|gap| *gap <= limits::CACHE_GAP_BYTES_MAX)
-        .collect();
-    gaps.sort_unstable();
-    let mut n_bytes = 0;
-    let fitting = gaps.chunk_by(|a, b| a == b).take_while(|equal_gaps| {
-        n_bytes += equal_gaps.iter().sum::<u64>();
-        n_bytes <= ID_GAPS_BYTES
-    });
-    fitting.last().map_or(0, |equal_gaps| equal_gaps[0])
-}
 
 impl SegmentReader {
     /// Looks up the row of each id, in input order; `None` for ids not in the segment.
@@ -214,16 +194,15 @@ impl SegmentReader {
     #[boxed]
     async fn id_blocks(&self, files: &OpenSegment, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         if !files.footer.has_id_checksums() {
-            return self.index_pieces(files, ranges, Admission::Keep).await;
+            return self.index_pieces(files, ranges).await;
         }
-        let gap_bytes = widest_gap(ranges);
         let checksums = |misses: Vec<usize>| {
             let checksum = |index: usize| files.footer.id_checksum(&ranges[index]);
             std::future::ready(Ok(misses.into_iter().filter_map(checksum).collect()))
         };
         let cache = self.cache();
         cache
-            .read_checksummed(&files.index, ranges, gap_bytes, checksums)
+            .read_checksummed(&files.index, ranges, checksums)
             .await
     }
 

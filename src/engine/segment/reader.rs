@@ -17,8 +17,8 @@ use crate::filter::RowMask;
 use crate::format::segment::Footer;
 use crate::lsm::Segment;
 use crate::runtime::ComputePool;
+use crate::store::Bucket;
 use crate::store::cache::{Admission, Assembly, BlockCache, CachedFile, Purpose, Shortcuts};
-use crate::store::{Bucket, StoreKind};
 
 /// A copy is about so many times as fast as the other work on the same bytes.
 const COPY_SPEEDUP: u64 = 16;
@@ -54,9 +54,8 @@ pub(super) struct OpenSegment {
     pub(super) index: Arc<CachedFile>,
     /// The offsets of the id blocks whose order has been validated, which costs a hundred times a lookup.
     pub(super) validated_id_blocks: crate::types::lock::Mutex<BTreeSet<u64>>,
-    /// The lookups of ids that went without the id filter, and the reads of vectors.
+    /// The lookups of ids that went without the id filter.
     pub(super) n_unfiltered_ids: AtomicU64,
-    pub(super) n_vector_reads: AtomicU64,
 }
 
 impl SegmentReader {
@@ -117,7 +116,7 @@ impl SegmentReader {
         Ok(Arc::clone(&self.open_cached().await?.footer))
     }
 
-    /// Like [`Self::footer`], but leaves out the attribute indexes and clusters that would come with it from a remote store.
+    /// Like [`Self::footer`], but leaves out the attribute indexes and clusters that would come with it from a large remote file.
     pub async fn footer_alone(&self) -> Result<Arc<Footer>> {
         self.footer_with_lead(0).await
     }
@@ -279,10 +278,8 @@ impl SegmentReader {
         &self,
         files: &OpenSegment,
         ranges: &[Range<u64>],
-        admission: Admission,
     ) -> Result<Vec<Bytes>> {
-        let cache = &self.0.cache;
-        cache.read_pieces(&files.index, ranges, admission).await
+        self.0.cache.read_pieces(&files.index, ranges).await
     }
 
     /// Fetches Parquet file ranges that are always requested with the same bounds.
@@ -291,27 +288,7 @@ impl SegmentReader {
         files: &OpenSegment,
         ranges: &[Range<u64>],
     ) -> Result<Vec<Bytes>> {
-        let cache = &self.0.cache;
-        cache
-            .read_pieces(&files.parquet, ranges, Admission::Keep)
-            .await
-    }
-
-    /// Fetches ranges of the Parquet file that have checksums of their own.
-    pub(super) async fn parquet_checksummed<F>(
-        &self,
-        files: &OpenSegment,
-        ranges: &[Range<u64>],
-        sums: impl FnOnce(Vec<usize>) -> F,
-    ) -> Result<Vec<Bytes>>
-    where
-        F: Future<Output = Result<Vec<u32>>>,
-    {
-        let cache = &self.0.cache;
-        let gap_bytes = files.parquet.gap_bytes();
-        cache
-            .read_checksummed(&files.parquet, ranges, gap_bytes, sums)
-            .await
+        self.0.cache.read_pieces(&files.parquet, ranges).await
     }
 
     /// Fetches a range of the index file.
@@ -385,11 +362,7 @@ impl SegmentReader {
         let bytes = match cached_source {
             Some(cached_source) => cached_source,
             None => {
-                let lead = match self.0.bucket.kind() {
-                    StoreKind::Http => lead.min(location.offset),
-                    // An extra request is cheaper here than speculative bytes.
-                    StoreKind::Local | StoreKind::Memory => 0,
-                };
+                let lead = cache.rule().lead_bytes(location.offset, lead);
                 let end = location.offset.saturating_add(location.bytes);
                 let fetched_bytes = self.0.bucket.get_range(path, location.offset - lead..end);
                 let mut bytes = fetched_bytes
@@ -419,13 +392,13 @@ impl SegmentReader {
             path: segment.parquet.path.as_str().into(),
             bytes: segment.parquet.bytes,
             hash: cache.name_of(segment.parquet.hash),
-            sums: Arc::clone(footer.parquet_sums().sums()),
+            sums: Some(Arc::clone(footer.parquet_sums().sums())),
         };
         let index = CachedFile {
             path: path.as_str().into(),
             bytes: footer.index_sums().bytes(),
             hash,
-            sums: Arc::clone(footer.index_sums().sums()),
+            sums: Some(Arc::clone(footer.index_sums().sums())),
         };
         cache.take_blocks(
             &index,
@@ -438,7 +411,6 @@ impl SegmentReader {
             index: Arc::new(index),
             validated_id_blocks: crate::types::lock::Mutex::default(),
             n_unfiltered_ids: AtomicU64::new(0),
-            n_vector_reads: AtomicU64::new(0),
         })
     }
 }

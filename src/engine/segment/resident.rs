@@ -283,7 +283,7 @@ impl SegmentReader {
         for start in range.clone().step_by(PART_BYTES as usize) {
             let read_range = start..range.end.min(start + PART_BYTES);
             let ranges = std::slice::from_ref(&read_range);
-            let range_bytes = self.index_ranges(files, ranges, Admission::Bypass).await?;
+            let range_bytes = self.index_ranges(files, ranges, Admission::Spare).await?;
             range_bytes
                 .iter()
                 .for_each(|chunk| bytes.extend_from_slice(chunk));

@@ -12,7 +12,7 @@ use crate::filter::RowMask;
 use crate::rows::vectors::decode;
 use crate::runtime::allocator::use_huge_pages;
 use crate::store::StoreKind;
-use crate::store::cache::{Purpose, ScanShare};
+use crate::store::cache::Purpose;
 use crate::types::{AttrId, VectorElement};
 use crate::vector::kernel::prefetch;
 
@@ -131,9 +131,9 @@ impl SegmentReader {
             row_bytes,
             bytes: vec![0; n_rows * row_bytes],
         };
-        let (all_rows, uncached_scan) = (RowMask::all(n_rows), Purpose::Scan(ScanShare::new(0)));
+        let all_rows = RowMask::all(n_rows);
         let mut windows = self
-            .vectors(attr, dims, &all_rows, &uncached_scan, |pieces| {
+            .vectors(attr, dims, &all_rows, &Purpose::load(), |pieces| {
                 Ok(pieces.to_vec())
             })
             .await?;

@@ -9,7 +9,7 @@ use super::reader::{SegmentReader, missing};
 use crate::error::Result;
 use crate::format::segment::Schedule;
 use crate::rows;
-use crate::store::cache::{Purpose, ScanShare};
+use crate::store::cache::Purpose;
 use crate::store::read_verified;
 use crate::types::{AttrId, Timestamp};
 
@@ -49,9 +49,9 @@ impl SegmentReader {
                 .collect())
         };
         let load = async {
-            let uncached_scan = Purpose::Scan(ScanShare::new(0));
+            let purpose = Purpose::load();
             let batches = self
-                .columns(&[attr], false, None, &uncached_scan, read_times)
+                .columns(&[attr], false, None, &purpose, read_times)
                 .await?;
             let rows: Vec<(Timestamp, u32)> = batches.try_concat().await?;
             self.run(move || Schedule::of_column(rows)).await

@@ -6,7 +6,7 @@ use super::load_trigger::DueLoad;
 use super::reader::SegmentReader;
 use crate::error::Result;
 use crate::index::{ColumnRead, NumberRange, RangeFilter, SortedColumn};
-use crate::store::cache::{Purpose, ScanShare};
+use crate::store::cache::Purpose;
 use crate::types::AttrId;
 
 /// Scans of a column that cost about as much as sorting it.
@@ -33,10 +33,8 @@ impl SegmentReader {
         let fits = n_bytes <= self.cache().codes_room_bytes() / MEMORY_DIVISOR;
         for range in ranges {
             if fits && self.sorted_column(range.attr).is_none() {
-                let uncached_scan = Purpose::Scan(ScanShare::new(0));
-                let values = self
-                    .run_rounds(ColumnRead::new(range), &uncached_scan)
-                    .await?;
+                let purpose = Purpose::load();
+                let values = self.run_rounds(ColumnRead::new(range), &purpose).await?;
                 let column = self
                     .run(move || Arc::new(SortedColumn::new(values)))
                     .await?;

@@ -293,7 +293,7 @@ async fn warmed_vectors_become_resident_only_in_unused_memory() {
             path: "seg/other.parquet".into(),
             bytes: bytes.len() as u64,
             hash: 1,
-            sums: vec![crc32c::crc32c(&bytes[..BLOCK_BYTES]); n_other_blocks].into(),
+            sums: Some(vec![crc32c::crc32c(&bytes[..BLOCK_BYTES]); n_other_blocks].into()),
         };
         cache.take_blocks(&other_file, 0, &bytes);
         let reader = setup.reader_of(&cache, &setup.segment);

@@ -118,7 +118,7 @@ impl SegmentReader {
         };
         let mut ranges = index.blocks(tokens, prefix);
         ranges.push(index.lengths());
-        let mut index_pieces = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        let mut index_pieces = self.index_pieces(&files, &ranges).await?;
         let lengths = index_pieces.pop().unwrap_or_default();
         let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         // A few tokens are looked up inline, but a prefix may expand to thousands.
@@ -135,7 +135,7 @@ impl SegmentReader {
         let terms = self.run_sized(n_bytes, find).await?;
         let terms = terms.map_err(|error| self.with_index_context(error))?;
         let ranges = terms.lists();
-        let index_pieces = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        let index_pieces = self.index_pieces(&files, &ranges).await?;
         let lists: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         let n_bytes = weight(&lists);
         let index = Arc::clone(index);
@@ -164,7 +164,7 @@ impl SegmentReader {
             return Ok(Vec::new());
         };
         let ranges = index.blocks_with_prefixes(&prefixes);
-        let index_pieces = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        let index_pieces = self.index_pieces(&files, &ranges).await?;
         let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         let terms = self
             .run_sized(total_bytes(&blocks), move || {
@@ -239,7 +239,7 @@ impl SegmentReader {
     ) -> Result<Vec<(Range<u64>, Bytes)>> {
         let mut ranges = index.term_blocks(terms, detail);
         ranges.extend(with_lengths.then(|| index.lengths()));
-        let blocks = self.index_pieces(files, &ranges, Admission::Keep).await?;
+        let blocks = self.index_pieces(files, &ranges).await?;
         Ok(ranges.into_iter().zip(blocks).collect())
     }
 
@@ -301,7 +301,7 @@ impl SegmentReader {
         }
         let (pieces, spans) = (found.pieces(), found.spans());
         let (piece_bytes, span_bytes) = try_join(
-            self.index_pieces(&files, &pieces, Admission::Keep),
+            self.index_pieces(&files, &pieces),
             self.index_ranges(&files, &spans, Admission::Keep),
         )
         .await?;

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -13,8 +12,7 @@ use crate::error::{Error, Fact, Result};
 use crate::filter::RowMask;
 use crate::format::segment::{Footer, TenantPiece, VectorPage, VectorPages};
 use crate::rows::vectors::decode;
-use crate::store::StoreKind;
-use crate::store::cache::{Admission, Purpose};
+use crate::store::cache::Purpose;
 use crate::types::{AttrId, VectorElement};
 use crate::vector::kernel::prefetch;
 
@@ -22,9 +20,6 @@ use crate::vector::kernel::prefetch;
 pub const VECTOR_WINDOW_BYTES: u64 = 2 << 20;
 /// Windows in flight: 8 MiB in total.
 const WINDOW_CONCURRENCY: usize = 4;
-/// The reads of a segment's vectors that fetch just their checksums, and how far apart those may be in one request.
-const EARLY_VECTOR_READS: u64 = 2;
-const CHECKSUM_GAP_BYTES: u64 = 12 << 10;
 
 /// The vectors of one page.
 #[derive(Debug, Clone)]
@@ -146,53 +141,33 @@ impl SegmentReader {
     pub async fn row_vectors(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
         let files = self.open_cached().await?;
         let vector_ranges = VectorRanges::locate(&files.footer, attr, rows);
+        let cache = self.cache();
         let sums = |absent: Vec<usize>| {
             let checksums = absent
                 .into_iter()
                 .map(|index| vector_ranges.checksums[index].clone());
-            let (reader, files, checksums) = (self, &files, checksums.collect::<Vec<_>>());
+            let (files, checksums) = (&files, checksums.collect::<Vec<_>>());
             async move {
-                let sums = reader
-                    .vector_checksums(files, &checksums)
+                // A damaged checksum just makes its vector be read in whole blocks.
+                let sums = cache
+                    .read_checksums(&files.index, &checksums)
                     .await?
                     .into_iter();
                 let sum = |bytes: Bytes| bytes.first_chunk().map(|sum| u32::from_le_bytes(*sum));
                 Ok(sums.map(|bytes| sum(bytes).unwrap_or_default()).collect())
             }
         };
-        let vectors = self
-            .parquet_checksummed(&files, &vector_ranges.ranges, sums)
+        let vectors = cache
+            .read_checksummed(&files.parquet, &vector_ranges.ranges, sums)
             .await?;
         Ok(vector_ranges.into_vectors(vectors))
-    }
-
-    /// Reads ascending checksums of vectors. The first reads of a large remote file leave out the rest of their blocks, which only pay
-    /// once more searches follow. A damaged one just makes its vector be read in whole blocks.
-    async fn vector_checksums(
-        &self,
-        files: &OpenSegment,
-        ranges: &[Range<u64>],
-    ) -> Result<Vec<Bytes>> {
-        let cache = self.cache();
-        let is_early = self.bucket().kind() == StoreKind::Http
-            && files.parquet.is_large()
-            && files.n_vector_reads.fetch_add(1, Ordering::Relaxed) < EARLY_VECTOR_READS
-            && !ranges.iter().any(|range| cache.holds(&files.index, range));
-        match is_early {
-            true => {
-                cache
-                    .read_unverified(&files.index, ranges, CHECKSUM_GAP_BYTES)
-                    .await
-            }
-            false => self.index_ranges(files, ranges, Admission::Keep).await,
-        }
     }
 
     /// Reads the blocks of codes in some pieces of the tenants' codes. Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn tenant_pieces(&self, pieces: &[TenantPiece]) -> Result<Vec<Bytes>> {
         let files = self.open_cached().await?;
         let ranges: Vec<Range<u64>> = pieces.iter().map(|piece| piece.range.clone()).collect();
-        let bytes = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        let bytes = self.index_pieces(&files, &ranges).await?;
         Ok(bytes
             .iter()
             .zip(pieces)

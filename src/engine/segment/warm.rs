@@ -9,6 +9,7 @@ use super::reader::{OpenSegment, SegmentReader};
 use super::vector_index::VectorIndexReader;
 use crate::error::Result;
 use crate::store::cache::{Admission, BlockCache, CachedFile};
+use crate::types::ObjectRef;
 
 /// Bytes per request.
 pub(crate) const PART_BYTES: u64 = 4 << 20;
@@ -73,6 +74,17 @@ impl SegmentReader {
             .buffer_unordered(PART_CONCURRENCY)
             .try_collect()
             .await
+    }
+
+    /// Both files, also as the cache knows them; none unless the footer is in memory.
+    pub(crate) fn piecewise_files(&self) -> impl Iterator<Item = (&ObjectRef, CachedFile)> {
+        let segment = self.segment();
+        self.open_in_memory().into_iter().flat_map(move |files| {
+            [
+                (&segment.index, CachedFile::clone(&files.index)),
+                (&segment.parquet, CachedFile::clone(&files.parquet)),
+            ]
+        })
     }
 
     /// A file as the cache knows it. Errors: as `footer`. Cancel safe.

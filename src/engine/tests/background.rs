@@ -36,7 +36,7 @@ const ALL_DOWN: u8 = 2;
 
 /// The runtime's own paused clock.
 #[derive(Debug)]
-struct VirtualClock {
+pub(super) struct VirtualClock {
     began: tokio::time::Instant,
 }
 
@@ -45,7 +45,7 @@ impl VirtualClock {
         clippy::disallowed_methods,
         reason = "the runtime's clock is paused: this is virtual time"
     )]
-    fn start() -> Arc<dyn Clock> {
+    pub(super) fn start() -> Arc<dyn Clock> {
         Arc::new(Self {
             began: tokio::time::Instant::now(),
         })

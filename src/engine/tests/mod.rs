@@ -43,6 +43,7 @@ mod opening;
 mod own_commits;
 mod pages;
 mod questions;
+mod quiet;
 mod read_view;
 mod repair;
 mod replaced;

@@ -71,7 +71,7 @@ async fn tail_slot_with_a_wrong_schema_counts_as_missing_once_the_log_is_truncat
     let mut state = fork.states[1].clone();
     // The tail begins after the head.
     state.flushed_seq = WalSeq(1);
-    let load = || load_tail(&fork.wal, state.clone());
+    let load = || load_tail(&fork.wal, state.clone(), None);
     assert!(load().await.is_err(), "the anchor holds");
     fork.begin_truncation().await;
     assert!(matches!(load().await, Ok(TailLoad::MissingSlot(_))));

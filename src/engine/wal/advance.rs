@@ -7,15 +7,16 @@ use futures::future::join_all;
 use super::{Proof, ReadSlot, Wal};
 use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
-use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, ApplyOutcome, State};
+use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, ApplyOutcome, Rotation, State};
 use crate::store::StoreKind;
 use crate::types::{SlotName, WalSeq};
 
 /// Slots after which a remote log is read in growing windows. One at a time, a reader might never catch up with a busy writer.
 const READ_AHEAD_AFTER_SLOTS: usize = 3;
 const READ_AHEAD_SLOTS_MAX: u64 = 64;
-/// The same for a log that is being opened, and its first window. Its slots may be those of an hour, and a query waits for them.
-const OPENING_READ_AHEAD: (usize, u64) = (2, 32);
+/// The first two windows of a log that is being opened, after its first slot. A query waits for them: most quiet logs end within the
+/// first, and the second covers a tail that awaits no flush.
+const OPENING_WINDOWS: [usize; 2] = [3, 32];
 
 /// The outcome of catching up.
 #[derive(Debug)]
@@ -48,16 +49,25 @@ impl Wal {
         self.run(state, until_seq, Proof::default()).await
     }
 
-    /// Returns a slot from `read_ahead`, or reads `n_slots` from it on at once. Those past the end of its block are just missing.
+    /// Returns a slot from `read_ahead`, or reads `n_slots` from it on at once. Those past the early end of a block are just
+    /// missing.
     async fn read_with_next(
         &self,
         slot: SlotName,
         n_slots: u32,
+        rotation: Rotation,
         read_ahead: &mut BTreeMap<SlotName, Result<ReadSlot>>,
     ) -> Result<ReadSlot> {
         if n_slots > 1 && !read_ahead.contains_key(&slot) {
-            let names =
-                (slot.idx..slot.idx.saturating_add(n_slots)).map(|idx| SlotName { idx, ..slot });
+            let next = |slot: &SlotName| {
+                let idx = slot.idx.saturating_add(1);
+                if idx < rotation.slots_max {
+                    return Some(SlotName { idx, ..*slot });
+                }
+                let block = slot.block.checked_add(1)?;
+                Some(SlotName { block, idx: 0 })
+            };
+            let names = std::iter::successors(Some(slot), next).take(n_slots as usize);
             let slots = join_all(names.clone().map(|name| self.find_slot(name))).await;
             *read_ahead = names.zip(slots).collect();
         }
@@ -78,25 +88,40 @@ impl Wal {
         let mut missing_date = None;
         let mut rejection = None;
         let mut read_ahead = BTreeMap::new();
-        let (n_single_slots, window_min) = match proof == Proof::default() {
-            true => OPENING_READ_AHEAD,
-            false => (READ_AHEAD_AFTER_SLOTS, 1),
+        let is_opening = proof == Proof::default();
+        let n_single_slots = if is_opening {
+            1
+        } else {
+            READ_AHEAD_AFTER_SLOTS
         };
-        let window = |advance: &Advance, n_adopted: usize| match self.bucket.kind() {
-            StoreKind::Http if n_adopted >= n_single_slots => {
-                (until_seq.0 - advance.tentative().seq.0)
-                    .min(window_min.max(2 * n_adopted as u64))
-                    .min(READ_AHEAD_SLOTS_MAX) as u32
+        let window = |advance: &Advance, n_adopted: usize| {
+            if self.bucket.kind() != StoreKind::Http || n_adopted < n_single_slots {
+                return 1;
             }
-            _ => 1,
+            let [first_window, second_window] = OPENING_WINDOWS;
+            let n_slots = if !is_opening {
+                2 * n_adopted
+            } else if n_adopted <= first_window {
+                first_window
+            } else {
+                second_window.max(2 * n_adopted)
+            };
+            (until_seq.0 - advance.tentative().seq.0)
+                .min(n_slots as u64)
+                .min(READ_AHEAD_SLOTS_MAX) as u32
         };
         loop {
             step = match step {
                 AdvanceStep::ReadSlot { slot } => match self
-                    .read_with_next(slot, window(&advance, adopted_slots.len()), &mut read_ahead)
+                    .read_with_next(
+                        slot,
+                        window(&advance, adopted_slots.len()),
+                        advance.tentative().rotation,
+                        &mut read_ahead,
+                    )
                     .await?
                 {
-                    ReadSlot::Found(slot) => match advance.found(&slot.header, &slot.entry) {
+                    ReadSlot::Found(slot, _) => match advance.found(&slot.header, &slot.entry) {
                         Ok((applied, next)) => {
                             adopted_slots.push((*slot, applied));
                             next

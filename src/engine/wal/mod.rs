@@ -55,8 +55,8 @@ pub struct Wal {
 /// The result of reading a slot.
 #[derive(Debug)]
 enum ReadSlot {
-    /// The complete, verified slot.
-    Found(Box<Slot>),
+    /// The complete, verified slot, and its bytes.
+    Found(Box<Slot>, bytes::Bytes),
     /// The slot does not exist.
     Missing {
         /// The store's time in the response, if reported.
@@ -101,8 +101,16 @@ impl Wal {
     ///
     /// Errors: `Unavailable`; `Corrupted` naming the object.
     pub async fn read_slot(&self, slot: SlotName) -> Result<Option<Slot>> {
+        Ok(self.read_encoded_slot(slot).await?.map(|(slot, _)| slot))
+    }
+
+    /// Like [`Self::read_slot`], and also returns the slot's bytes.
+    pub(crate) async fn read_encoded_slot(
+        &self,
+        slot: SlotName,
+    ) -> Result<Option<(Slot, bytes::Bytes)>> {
         Ok(match self.find_slot(slot).await? {
-            ReadSlot::Found(slot) => Some(*slot),
+            ReadSlot::Found(slot, bytes) => Some((*slot, bytes)),
             ReadSlot::Missing { .. } | ReadSlot::Erased => None,
         })
     }
@@ -115,7 +123,7 @@ impl Wal {
             }
             let decoded_slot = codec::decode(&key, &bytes)?;
             check_location(&key, slot, &decoded_slot.header)?;
-            Ok(ReadSlot::Found(Box::new(decoded_slot)))
+            Ok(ReadSlot::Found(Box::new(decoded_slot), bytes))
         };
         let read_result = read_verified(&key, || self.bucket.get(&key), decode);
         Ok(match read_result.await? {

@@ -57,7 +57,7 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
         let error = super::missing_feature_error("OTLP", "grpc");
         tracing::warn!(error = error.message(), "serving without traces");
     }
-    let mut node = Node::open(&settings, &node_parts).await?;
+    let mut node = Node::open_server(&settings, &node_parts).await?;
     node.enforce_memory_limit(&settings)?;
     let app = ServiceParts::open(&node, &settings).await?;
     let tenancy = Arc::clone(&app.tenancy);

@@ -111,7 +111,7 @@ pub struct UsageSettings {
     pub read_price: Price,
     /// Price of a million PUT or LIST requests.
     pub write_price: Price,
-    /// Price of a GiB read from the store.
+    /// Price of a GiB read from the store. Also makes reads spare bytes.
     pub transfer_price: Price,
     /// Price of a GiB stored for a month.
     pub storage_price: Price,

@@ -94,10 +94,18 @@ fn defaults(environment: &[(OsString, OsString)]) -> Settings {
     let variables = environment
         .iter()
         .filter_map(|(name, value)| name.to_str().zip(value.to_str()));
-    Settings {
+    let mut settings = Settings {
         environment: variables.collect(),
         ..Settings::default()
+    };
+    if !environment
+        .iter()
+        .any(|(name, _)| name == "KUBERNETES_SERVICE_HOST")
+    {
+        settings.cache.disk_pool =
+            models::cache_folder(environment).map(|cache| cache.join("blocks"));
     }
+    settings
 }
 
 /// Applies the assignments in order and validates the result.

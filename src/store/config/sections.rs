@@ -1,5 +1,7 @@
 //! The settings sections. Each field documents its unit and the reason for its default.
 
+use std::path::PathBuf;
+
 use serde::Serialize;
 
 use super::values::{Freshness, LogFormat, Secret};
@@ -161,7 +163,8 @@ pub struct FlushSettings {
     /// Unflushed commits that trigger a flush, which bounds log replay on open. Default 0: 2,048 for HTTP stores,
     /// 16,384 on a local disk.
     pub slots: u64,
-    /// Maximum delay between a write and its flush, milliseconds. Default 1 h.
+    /// Maximum delay between a write and its flush, milliseconds. Default 0: an hour, but on a remote store only for a tail
+    /// whose flush pays.
     pub age_ms: u64,
     /// Newest log blocks retained after a flush. Default 2: lagging nodes catch up from them.
     pub keep_blocks: u64,
@@ -175,7 +178,7 @@ impl Default for FlushSettings {
         Self {
             bytes: 0,
             slots: 0,
-            age_ms: limits::FLUSH_AGE_MS,
+            age_ms: 0,
             keep_blocks: limits::KEEP_BLOCKS,
             claim_patience_ms: limits::CLAIM_PATIENCE_MS,
         }
@@ -356,8 +359,8 @@ pub struct BackgroundSettings {
     pub interval_ms: u64,
     /// Interval between sweeps over all names, milliseconds; 0 disables. Default one day: only needed for lost hints.
     pub sweep_ms: u64,
-    /// Idle time after which a fully flushed namespace is closed, milliseconds; 0 disables. Default 10 min: reopening
-    /// costs a few requests.
+    /// Idle time after which a namespace that awaits no flush is closed, milliseconds; 0 disables. Default 10 min: reopening
+    /// costs a request or two.
     pub idle_ms: u64,
     /// Number of open namespaces at which idle ones are closed. Default 10,000: each takes tens of KiB.
     pub open_namespaces_max: usize,
@@ -399,9 +402,13 @@ pub struct CacheSettings {
     /// Memory cache size, bytes: three quarters for blocks, one for footers. Default 0: half the machine's memory or
     /// container limit, since a query whose codes do not fit costs ten times as much.
     pub memory_bytes: u64,
-    /// Directory of the disk cache. Default none: it does not help a local store, and the server writes only where configured.
+    /// Directory of the disk cache. Default none: a server on a remote store takes one below `disk_pool`.
     pub disk_path: Option<String>,
-    /// Disk cache size, bytes. Default 10 GiB: a hundred times what memory holds of small namespaces.
+    /// The place of default disk caches, in the user's cache folder. None in Kubernetes, which evicts a pod that exceeds a limit that
+    /// the free space does not show.
+    #[serde(skip)]
+    pub disk_pool: Option<PathBuf>,
+    /// Disk cache size, bytes; 0 disables it. Default 10 GiB: a hundred times what memory holds of small namespaces.
     pub disk_bytes: u64,
     /// Size of the result cache, in addition to `memory_bytes`; 0 disables it. Default 32 MiB.
     pub result_bytes: u64,
@@ -412,6 +419,7 @@ impl Default for CacheSettings {
         Self {
             memory_bytes: 0,
             disk_path: None,
+            disk_pool: None,
             disk_bytes: 10 << 30,
             result_bytes: limits::RESULT_CACHE_BYTES,
         }

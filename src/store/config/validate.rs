@@ -71,7 +71,6 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
         ("auth.refresh_ms", settings.auth.refresh_ms),
         ("jwt.refresh_secs", settings.jwt.refresh_secs),
         ("storage.retry_budget_ms", settings.storage.retry_budget_ms),
-        ("flush.age_ms", settings.flush.age_ms),
         ("backup.keep", settings.backup.keep as u64),
         ("flush.claim_patience_ms", settings.flush.claim_patience_ms),
         ("background.interval_ms", settings.background.interval_ms),
@@ -375,9 +374,9 @@ fn check_cache(cache: &CacheSettings, problems: &mut Vec<String>) {
         ));
     }
     let min = limits::CACHE_DISK_BYTES_MIN;
-    if cache.disk_bytes < min {
+    if cache.disk_bytes != 0 && cache.disk_bytes < min {
         problems.push(format!(
-            "`cache.disk_bytes` is too small: expected at least {min}, found {}",
+            "`cache.disk_bytes` is too small: expected 0 or at least {min}, found {}",
             cache.disk_bytes
         ));
     }

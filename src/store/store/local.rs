@@ -36,7 +36,7 @@ mod sweep;
 mod temp;
 mod walk;
 
-pub use mounts::network_file_system;
+pub use mounts::{memory_file_system, network_file_system};
 use sweep::Sweep;
 pub use sweep::SweepStats;
 

@@ -289,6 +289,8 @@ pub struct NamespaceMetrics {
     pub open_namespaces: IntGauge,
     /// Namespaces closed: idle, or too many.
     pub closed_total: IntCounter,
+    /// Namespaces opened from the position at which they were closed.
+    pub reopened_total: IntCounter,
     /// Bytes of unflushed rows across all namespaces.
     pub tail_bytes: IntGauge,
     /// Unflushed rows across all namespaces.
@@ -303,6 +305,10 @@ impl NamespaceMetrics {
             closed_total: registrar.counter(
                 "elacsym_namespaces_closed_total",
                 "Namespaces that were closed because they were idle or too many were open.",
+            )?,
+            reopened_total: registrar.counter(
+                "elacsym_namespaces_reopened_total",
+                "Namespaces that were opened from the log position at which they had been closed.",
             )?,
             tail_bytes: registrar.gauge(
                 "elacsym_tail_bytes",

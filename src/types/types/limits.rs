@@ -182,8 +182,11 @@ pub const BULK_BYTES: u64 = 512 << 20;
 pub const FLUSH_SLOTS_HTTP: u64 = 2_048;
 /// The same on a local disk, where a slot is read in microseconds.
 pub const FLUSH_SLOTS_LOCAL: u64 = 16_384;
-/// Maximum delay between a write and its flush. Long, because a flush costs several store requests and thousands of
-/// namespaces may receive a few rows each.
+/// Unflushed slots from which a flush on an HTTP store pays. Its requests cost as much as reading so many slots half a dozen times, and
+/// opening reads them in one window.
+pub const FLUSH_PAYS_SLOTS: u64 = 24;
+/// Default delay of a flush that pays. Long, because a flush costs several store requests and thousands of namespaces may receive a
+/// few rows each.
 pub const FLUSH_AGE_MS: u64 = 60 * 60 * 1_000;
 /// Number of similarly sized segments merged at a time.
 pub const COMPACTION_FAN_IN: usize = 8;
@@ -255,12 +258,8 @@ pub const IDLE_MS: u64 = 10 * 60 * 1_000;
 pub const OPEN_NAMESPACES_MAX: usize = 10_000;
 /// Size of a segment file block: the unit of checksumming and caching. Part of the format.
 pub const FILE_BLOCK_BYTES: u64 = 64 << 10;
-/// Largest gap between two needed blocks across which reads are coalesced.
-pub const CACHE_GAP_BYTES_MAX: u64 = 128 << 10;
-/// A file from this size on belongs to a namespace whose first query is short of bytes rather than of requests.
-pub const CACHE_LARGE_FILE_BYTES: u64 = 32 << 20;
-/// Largest gap in such a file.
-pub const CACHE_LARGE_FILE_GAP_BYTES: u64 = 32 << 10;
+/// The bytes that a remote store sends in the time of one request.
+pub const REQUEST_PRICE_BYTES: u64 = 1 << 20;
 /// Largest block request, in bytes: parallel requests are faster than a single larger one.
 pub const CACHE_GET_BYTES_MAX: u64 = 8 << 20;
 /// Maximum number of in-flight block requests per node: bounds connections. A cold query over ten segments issues up to 200.

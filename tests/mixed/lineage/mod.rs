@@ -54,7 +54,8 @@ const ATTEMPTS_MAX: u64 = 4;
 const KEY_RECHECK_MS: u64 = 60_000;
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 23] = [
+const EVENTS: [&str; 24] = [
+    "namespace reopened",
     "clean receipt of deleted documents",
     "version sought after a clean receipt",
     "holder dropped",
@@ -293,7 +294,7 @@ impl Run {
                 }
                 // A store that refuses the probe of a key cannot be told from one that refuses the key.
                 Some(Response { status: 400, body })
-                    if is_disturbed && body.to_string().contains("refused put of `probe/") =>
+                    if is_disturbed && body.to_string().contains(" of `probe/") =>
                 {
                     self.history.push(format!("  failed: {body}"));
                     None

@@ -49,13 +49,14 @@ pub(super) fn name() -> NamespaceName {
 pub(super) async fn run(client: Client, history: &History, n: u64) {
     for _ in 0..n {
         sleep_ms(client.world.choose(|random| random.below(120))).await;
-        match client.world.choose(|random| random.below(20)) {
+        match client.world.choose(|random| random.below(25)) {
             0..=4 => write(&client, history).await,
             5..=8 => read(&client, history).await,
             9..=11 => delete(&client, history, false).await,
             12 => delete(&client, history, true).await,
             13..=17 => undelete(&client, history).await,
-            _ => reap(&client).await,
+            18..=19 => reap(&client).await,
+            _ => close(&client).await,
         }
     }
 }
@@ -97,6 +98,13 @@ async fn undelete(client: &Client, history: &History) {
         Observation::Done
     })
     .await;
+}
+
+/// Closes the namespace, as a server does with an idle one.
+async fn close(client: &Client) {
+    let n_closed = client.call(async |engine: Engine| Ok(engine.jobs().close_idle(0)));
+    let n_closed = n_closed.await;
+    client.note(format_args!("closes: {n_closed:?}"));
 }
 
 /// Reaps deleted namespaces, as every server does periodically.

@@ -59,7 +59,7 @@ impl Plan {
                 flush: FlushOptions {
                     bytes: u64::MAX,
                     slots: [3, u64::MAX][random.below(2) as usize],
-                    age_ms: HOUR_MS,
+                    age_ms: [0, HOUR_MS][random.below(2) as usize],
                     keep_blocks: 0,
                     history_ms: 0,
                     max_log_bytes: 0,

@@ -139,6 +139,8 @@ pub(crate) struct QueryState {
     /// Measured recall by segment.
     pub(crate) recall_floor: Arc<RecallFloor>,
     pub(crate) warmup_passes: WarmupPasses,
+    /// A single permit, so that one file at a time is fetched whole.
+    pub(crate) whole_fetches: Semaphore,
 }
 
 /// A single permit for each kind of job, so that a node runs one of a kind at a time.
@@ -203,7 +205,10 @@ impl NodeState {
         let cache = BlockCache::new(
             Arc::clone(&bucket),
             world.disk,
-            CacheLimits::of_total(options.cache_bytes).with_work(options.query_bytes),
+            CacheLimits {
+                request_price_bytes: options.request_price_bytes,
+                ..CacheLimits::of_total(options.cache_bytes).with_work(options.query_bytes)
+            },
             cache_metrics.clone(),
         );
         // A revoked key could not take back what lies on the disk.
@@ -231,6 +236,7 @@ impl NodeState {
                 recall_sample: Arc::default(),
                 recall_floor: Arc::default(),
                 warmup_passes: WarmupPasses::default(),
+                whole_fetches: Semaphore::new(1),
             },
             cache_stamp: AsyncMutex::new(cache.disk_stamp()),
             cleared_before_ms: AtomicU64::new(0),

@@ -8,9 +8,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::format::segment::{Layout, Region};
 use crate::namespace::Prefetch;
 use crate::segment::{CachedSegment, SegmentReader};
-use crate::store::cache::coalesce::{RequestLimits, coalesce};
 use crate::types::NamespaceSchema;
-use crate::types::limits::{CACHE_LARGE_FILE_BYTES, CACHE_LARGE_FILE_GAP_BYTES, FILE_BLOCK_BYTES};
+use crate::types::limits::FILE_BLOCK_BYTES;
 
 /// A step of a query that waits for the one before. Each with a request is a wave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,6 +72,12 @@ impl<'a> Trace<'a> {
         let (segment, metadata) = (reader.segment(), reader.cached());
         let is_on_disk = !is_cold && metadata.is_none() && reader.is_on_disk();
         let needs_footer = is_cold || (metadata.is_none() && !is_on_disk);
+        let useful_lead = if is_cold {
+            prefetch.lead(segment)
+        } else {
+            segment.footer.lead
+        };
+        let rule = reader.cache().rule();
         let mut trace = Self {
             reader,
             layout: metadata.as_ref().map_or_else(
@@ -82,11 +87,7 @@ impl<'a> Trace<'a> {
             metadata,
             is_cold,
             is_on_disk,
-            lead: needs_footer.then_some(match (is_remote, is_cold) {
-                (false, _) => 0,
-                (true, false) => segment.footer.lead.min(segment.footer.offset),
-                (true, true) => prefetch.lead(segment).min(segment.footer.offset),
-            }),
+            lead: needs_footer.then_some(rule.lead_bytes(segment.footer.offset, useful_lead)),
             blocks: BTreeSet::new(),
             pieces: BTreeSet::new(),
             stages: BTreeSet::new(),
@@ -166,11 +167,7 @@ impl<'a> Trace<'a> {
                     continue;
                 }
                 let blocks = range.start / FILE_BLOCK_BYTES..range.end.div_ceil(FILE_BLOCK_BYTES);
-                let file_bytes = if is_documents {
-                    self.reader.segment().parquet.bytes
-                } else {
-                    self.reader.segment().footer.offset
-                };
+                let file_bytes = self.file_bytes(is_documents);
                 for block in blocks {
                     let block_range =
                         block * FILE_BLOCK_BYTES..((block + 1) * FILE_BLOCK_BYTES).min(file_bytes);
@@ -195,20 +192,30 @@ impl<'a> Trace<'a> {
         absent_ranges.sort_unstable_by_key(|range| range.start);
         absent_ranges.dedup_by_key(|range| range.start);
         let is_in_documents = matches!(reads.first(), Some((Region::Column(_), _)));
-        let mut limits = RequestLimits::CACHE;
-        if unit == Unit::Bytes
-            && is_in_documents
-            && self.reader.segment().parquet.bytes >= CACHE_LARGE_FILE_BYTES
-        {
-            limits.gap_bytes = CACHE_LARGE_FILE_GAP_BYTES;
+        let file_bytes = self.file_bytes(is_in_documents);
+        let rule = self.reader.cache().rule();
+        if rule.is_small(file_bytes) && !absent_ranges.is_empty() {
+            let blocks = 0..file_bytes.div_ceil(FILE_BLOCK_BYTES);
+            self.blocks
+                .extend(blocks.map(|block| (is_in_documents, block)));
+            return self.count(stage, file_bytes);
         }
-        for request in coalesce(&absent_ranges, limits) {
+        for request in rule.requests(file_bytes, &absent_ranges) {
             self.count(
                 stage,
                 absent_ranges[request.end - 1]
                     .end
                     .saturating_sub(absent_ranges[request.start].start),
             );
+        }
+    }
+
+    fn file_bytes(&self, is_documents: bool) -> u64 {
+        let segment = self.reader.segment();
+        if is_documents {
+            segment.parquet.bytes
+        } else {
+            segment.footer.offset
         }
     }
 

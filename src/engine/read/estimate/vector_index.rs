@@ -6,7 +6,6 @@ use super::trace::Stage;
 use crate::lsm::RowNumbers;
 use crate::read::vector::plan::IndexProbe;
 use crate::read::vector::read_ahead::{read_ahead_bytes_max, read_ahead_leaves};
-use crate::segment::leaf_gap_bytes;
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
 /// Rows per leaf, and the leaves that hold each row, as long as the directory is unread.
@@ -83,8 +82,14 @@ impl IndexReads {
             n_probes
         };
         let n_read = absent_share * n_wanted.min(n_leaves);
-        if n_read >= 1.0 {
-            let gap_bytes = leaf_gap_bytes(index, self.is_remote);
+        let file_bytes = all_bytes / index.leaves.len().max(1) as u64;
+        let rule = reader.read_rule();
+        if n_read >= 1.0 && rule.is_small(file_bytes) {
+            let n_files = n_read.min(index.leaves.len() as f64);
+            self.count(Stage::Ranking, n_files, n_files * file_bytes as f64);
+        } else if n_read >= 1.0 {
+            // A local store reads the leaves one by one, from the page cache.
+            let gap_bytes = u64::from(self.is_remote) * rule.gap_bytes(file_bytes);
             // A leaf starts a request unless another one within the gap before it is read too.
             let first_share = (1.0 - n_read / n_leaves).powf(1.0 + gap_bytes as f64 / leaf_bytes);
             let n_requests = n_read * first_share / LEAVES_PER_REQUEST;

@@ -77,7 +77,8 @@ pub(in crate::read) fn divide_cache_budget<'a>(
     let total_bytes = parts.iter().map(|part| file_bytes(part));
     let total_bytes = total_bytes.fold(0, u64::saturating_add);
     for part in parts {
-        let share = ScanShare::for_file(scan_bytes, file_bytes(part), total_bytes);
+        let room_bytes = part.context.cache.room_bytes();
+        let share = ScanShare::for_file(scan_bytes, file_bytes(part), total_bytes, room_bytes);
         part.scan = Purpose::Scan(share);
     }
 }

@@ -17,10 +17,6 @@ use crate::store::cache::{Admission, BlockCache, CachedFile, SummedPiece};
 use crate::types::{DistanceMetric, ObjectRef};
 use crate::vector::leaves::{LeafIndex, Tree};
 
-/// Leaves of a whole index that are at most this far apart share a request to a remote store.
-const REMOTE_GAP_BYTES: u64 = 48 << 10;
-/// The same in a tree. A search reads few of its leaves, so a wider gap adds a tenth to their bytes and saves few requests.
-const TREE_GAP_BYTES: u64 = 8 << 10;
 /// Bytes per read, and reads in flight, when all leaves are read; few, to leave permits for queries.
 const RUN_BYTES: u64 = 4 << 20;
 const RUN_CONCURRENCY: usize = 4;
@@ -50,7 +46,6 @@ enum Directory {
 pub(super) struct LeafFiles {
     cache: Arc<BlockCache>,
     is_remote: bool,
-    gap_bytes: u64,
     files: Vec<CachedFile>,
 }
 
@@ -66,32 +61,21 @@ impl ResidentLeaves {
     }
 }
 
-/// The distance up to which leaves of an index share a request.
-pub fn leaf_gap_bytes(index: &VectorIndex, is_remote: bool) -> u64 {
-    match (is_remote, &index.tree) {
-        (false, _) => 0,
-        (true, None) => REMOTE_GAP_BYTES,
-        (true, Some(_)) => TREE_GAP_BYTES,
-    }
-}
-
-fn cached_file(cache: &BlockCache, file: &ObjectRef) -> CachedFile {
+pub(super) fn cached_file(cache: &BlockCache, file: &ObjectRef) -> CachedFile {
     CachedFile {
         path: file.path.as_str().into(),
         bytes: file.bytes,
         hash: cache.name_of(file.hash),
         // Each leaf and each page has its own checksum.
-        sums: Arc::default(),
+        sums: None,
     }
 }
 
 impl LeafFiles {
     pub(super) fn new(cache: &Arc<BlockCache>, store_kind: StoreKind, index: &VectorIndex) -> Self {
-        let is_remote = store_kind == StoreKind::Http;
         Self {
             cache: Arc::clone(cache),
-            is_remote,
-            gap_bytes: leaf_gap_bytes(index, is_remote),
+            is_remote: store_kind == StoreKind::Http,
             files: index
                 .leaves
                 .iter()
@@ -124,9 +108,7 @@ impl LeafFiles {
         };
         let pieces: Vec<SummedPiece> = leaves.iter().map(piece).collect();
         let file = &self.files[leaves[0].file];
-        self.cache
-            .read_summed(file, &pieces, self.gap_bytes, admission)
-            .await
+        self.cache.read_summed(file, &pieces, admission).await
     }
 }
 
@@ -253,7 +235,7 @@ impl Leaves {
         let pages = self
             .files
             .cache
-            .read_summed(file, &pieces, 0, Admission::Bypass)
+            .read_summed(file, &pieces, Admission::Spare)
             .await?;
         let mut pages = groups.iter().zip(pages);
         pages.try_for_each(|(group, page)| {
@@ -306,7 +288,7 @@ impl Leaves {
 
     pub(super) async fn read_all(&self, compute: &ComputePool) -> Result<ResidentLeaves> {
         let mut bytes = Vec::with_capacity(self.index.leaf_bytes() as usize);
-        let mut runs = self.runs(|_| true, u64::MAX, Admission::Bypass);
+        let mut runs = self.runs(|_| true, u64::MAX, Admission::Spare);
         while let Some(run) = runs.try_next().await? {
             run.iter()
                 .for_each(|(_, leaf)| bytes.extend_from_slice(leaf));

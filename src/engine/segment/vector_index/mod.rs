@@ -13,7 +13,7 @@ use futures::future::{try_join, try_join_all};
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_128;
 
-use self::leaves::LeafFiles;
+use self::leaves::{LeafFiles, cached_file};
 use super::load_trigger::{DueLoad, LoadTrigger};
 use super::reader::{SegmentReader, missing};
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -21,12 +21,12 @@ use crate::format::segment::verify_object;
 use crate::format::vector_index::{LeafLocation, decode_row_map};
 use crate::lsm::{IndexedRows, RowNumbers, Segment, State, VectorIndex};
 use crate::runtime::ComputePool;
-use crate::store::cache::{Admission, BlockCache, Shortcuts};
+use crate::store::cache::{Admission, BlockCache, CachedFile, ReadRule, Shortcuts};
 use crate::store::{Bucket, StoreKind, read_verified};
 use crate::types::{AttrId, AttributeType, DistanceMetric, ObjectRef};
 
 pub use self::addresses::{Addresses, MemberRows};
-pub use self::leaves::{Leaves, ResidentLeaves, leaf_gap_bytes};
+pub use self::leaves::{Leaves, ResidentLeaves};
 
 /// The most bytes of leaves that another server may ask for at once.
 const LOCATED_BYTES_MAX: u64 = 64 << 20;
@@ -202,6 +202,19 @@ impl VectorIndexReader {
     /// The size of all leaves.
     pub fn leaf_bytes(&self) -> u64 {
         self.0.index.leaf_bytes()
+    }
+
+    /// The rule by which its files are read.
+    pub fn read_rule(&self) -> ReadRule {
+        self.0.storage.cache.rule()
+    }
+
+    /// The files that searches read in pieces, also as the cache knows them: those of leaves, and of a tree's pages.
+    pub(crate) fn piecewise_files(&self) -> impl Iterator<Item = (&ObjectRef, CachedFile)> {
+        let index = self.index();
+        let pages = index.tree.iter().flat_map(|tree| &tree.pages);
+        let files = index.leaves.iter().chain(pages);
+        files.map(|file| (file, cached_file(&self.0.storage.cache, file)))
     }
 
     /// The key and the size of each part of its leaves that one shard holds: a file of a tree, or else all.

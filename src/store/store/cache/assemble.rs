@@ -15,12 +15,11 @@ use crate::types::limits::{CACHE_READ_BYTES_MAX, FILE_BLOCK_BYTES};
 /// stored data), `TooLarge` above the per-read limit.
 pub(super) fn overlapped_blocks(file: &CachedFile, ranges: &[Range<u64>]) -> Result<BTreeSet<u32>> {
     let n_blocks = file.bytes.div_ceil(FILE_BLOCK_BYTES);
-    if n_blocks != file.sums.len() as u64 || n_blocks > u64::from(u32::MAX) {
+    let n_sums = (file.sums.as_ref()).map_or(n_blocks, |sums| sums.len() as u64);
+    if n_blocks != n_sums || n_blocks > u64::from(u32::MAX) {
         return Err(Error::corrupted(format!(
-            "checksums of `{}` do not match its {} bytes: expected {n_blocks}, found {}",
-            file.path,
-            file.bytes,
-            file.sums.len()
+            "checksums of `{}` do not match its {} bytes: expected {n_blocks}, found {n_sums}",
+            file.path, file.bytes
         )));
     }
     let mut block_numbers = BTreeSet::new();
@@ -144,7 +143,7 @@ mod tests {
             path: "f".into(),
             bytes,
             hash: 0,
-            sums: vec![0; bytes.div_ceil(FILE_BLOCK_BYTES) as usize].into(),
+            sums: Some(vec![0; bytes.div_ceil(FILE_BLOCK_BYTES) as usize].into()),
         }
     }
 
@@ -202,7 +201,7 @@ mod tests {
             let block_numbers: Vec<u32> = overlapped_blocks(&file, &ranges).expect("they fit").into_iter().collect();
             // Every wanted byte is in a request.
             let of_blocks: Vec<_> = block_numbers.iter().map(|block| file.range_of(&(*block..block + 1))).collect();
-            let requests = coalesce(&of_blocks, RequestLimits::CACHE);
+            let requests = coalesce(&of_blocks, RequestLimits::with_gap(2 * FILE_BLOCK_BYTES));
             for range in ranges.iter().filter(|range| !range.is_empty()) {
                 for offset in [range.start, range.end - 1] {
                     let span = |request: &Range<usize>| of_blocks[request.start].start..of_blocks[request.end - 1].end;

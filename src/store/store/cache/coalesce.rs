@@ -6,7 +6,7 @@ use crate::types::limits;
 
 /// Size limits of a request, bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RequestLimits {
+pub(super) struct RequestLimits {
     /// Maximum gap between two ranges of a request.
     pub gap_bytes: u64,
     /// Maximum request size; a single range may exceed it.
@@ -14,19 +14,18 @@ pub struct RequestLimits {
 }
 
 impl RequestLimits {
-    /// The limits used by the cache.
-    pub const CACHE: Self = Self {
-        gap_bytes: limits::CACHE_GAP_BYTES_MAX,
-        request_bytes: limits::CACHE_GET_BYTES_MAX,
-    };
+    /// The cache's limit on a request, with a gap.
+    pub(super) fn with_gap(gap_bytes: u64) -> Self {
+        Self {
+            gap_bytes,
+            request_bytes: limits::CACHE_GET_BYTES_MAX,
+        }
+    }
 }
 
 /// Groups ascending, disjoint ranges into the fewest requests within the limits. Returns each request as a run of
 /// indexes into `ranges`.
-///
-/// A request costs a round trip and a fee; a gap only costs bandwidth. Transferring 128 KiB takes about a tenth of an
-/// object store round trip.
-pub fn coalesce(ranges: &[Range<u64>], limits: RequestLimits) -> Vec<Range<usize>> {
+pub(super) fn coalesce(ranges: &[Range<u64>], limits: RequestLimits) -> Vec<Range<usize>> {
     let mut requests: Vec<Range<usize>> = Vec::new();
     let mut request_span = 0..0;
     for (index, range) in ranges.iter().enumerate() {
@@ -80,16 +79,6 @@ mod tests {
     fn adjacent_ranges_are_split_at_the_request_size_limit() {
         let ranges = bytes(&(10..30).collect::<Vec<_>>());
         assert_eq!(coalesce(&ranges, SMALL_LIMITS), [0..8, 8..16, 16..20]);
-    }
-
-    #[test]
-    fn cache_coalesces_gaps_of_2_blocks_into_requests_of_up_to_128() {
-        let block = limits::FILE_BLOCK_BYTES;
-        let limits = RequestLimits::CACHE;
-        assert_eq!(
-            (limits.gap_bytes, limits.request_bytes),
-            (2 * block, 128 * block)
-        );
     }
 
     proptest! {

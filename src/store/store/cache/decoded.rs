@@ -82,6 +82,11 @@ impl ValueCache {
         self.table.lock().values.get(path)?.0.hit(self.tick())
     }
 
+    pub(super) fn take<T: Any + Send + Sync>(&self, path: &str) -> Option<Arc<T>> {
+        let entry = self.table.lock().remove(path)?;
+        Arc::clone(&entry.value).downcast().ok()
+    }
+
     pub(super) fn contains(&self, path: &str) -> bool {
         self.table.lock().values.contains_key(path)
     }

@@ -20,6 +20,9 @@ use crate::types::lock::Mutex;
 /// Read timeout, milliseconds: the store would have responded by then.
 const READ_TIMEOUT_MS: u64 = 100;
 
+/// The longest wait for queued writes, milliseconds.
+const WRITE_WAIT_MS: u64 = 2_000;
+
 /// Reads skipped after a timeout. Doubles with each consecutive timeout, up to the maximum.
 const BACKOFF_READS: u32 = 64;
 const BACKOFF_READS_MAX: u32 = 16_384;
@@ -198,6 +201,13 @@ impl DiskTier {
         self.metrics.observe_disk(outcome);
         count::record_disk_hit(bytes.as_ref().map_or(0, Bytes::len));
         bytes
+    }
+
+    /// Waits for the queued writes, but not for a disk that hangs. Cancel safe.
+    pub(super) async fn written(&self) {
+        if let Some(disk) = &self.disk {
+            within_ms(WRITE_WAIT_MS, disk.written()).await;
+        }
     }
 
     pub(super) fn accepts(&self, path: &str) -> bool {

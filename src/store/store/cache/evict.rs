@@ -51,6 +51,7 @@ impl BlockCache {
 
     /// Empties the memory, and removes the files on the disk. Errors: `Unavailable`.
     pub async fn clear(&self, stamp: ClearStamp) -> Result<()> {
+        *self.0.n_clearings.write() += 1;
         self.0.memory.clear();
         self.0.decoded.remove_below("", |_| false);
         self.0.selected.remove_below("", |_| false);

@@ -1,5 +1,6 @@
 //! Coalesced fetches: bounded in memory, verified per block, and retried once on a checksum mismatch.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -7,23 +8,48 @@ use futures::future::try_join_all;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::coalesce::{RequestLimits, coalesce};
-use super::{CachedFile, Inner};
+use super::{Admission, CachedFile, Inner};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::{FailPoint, FairPermit, failpoint};
 use crate::store::StoreKind;
 
+/// The blocks that a fetch has got, by number. A damaged block fails only the readers that need it.
+#[derive(Debug, Default)]
+pub(super) struct FetchedBlocks {
+    pub(super) intact: Vec<(u32, Bytes)>,
+    pub(super) damaged: Vec<(u32, Error)>,
+}
+
+impl FetchedBlocks {
+    /// Adds the blocks that are among the ascending `wanted_blocks`. Errors: `Corrupted` if one of them is damaged.
+    pub(super) fn copy_into(
+        &self,
+        blocks: &mut BTreeMap<u32, Bytes>,
+        wanted_blocks: &[u32],
+    ) -> Result<()> {
+        let is_wanted = |block: &u32| wanted_blocks.binary_search(block).is_ok();
+        if let Some((_, error)) = self.damaged.iter().find(|(block, _)| is_wanted(block)) {
+            return Err(error.duplicate());
+        }
+        let intact = self.intact.iter();
+        blocks.extend(intact.filter(|(block, _)| is_wanted(block)).cloned());
+        Ok(())
+    }
+}
+
 /// Fetches ascending blocks in one request. Each is verified and copied into its own allocation.
 ///
-/// Errors: as `BlockCache::read`. Cancel safe: the permit and memory are released.
+/// Errors: `Unavailable`, as `BlockCache::read`. Cancel safe: the permit and memory are released.
 pub(super) async fn blocks(
     inner: &Inner,
     file: &CachedFile,
     block_numbers: &[u32],
-) -> Result<Vec<(u32, Bytes)>> {
+) -> Result<FetchedBlocks> {
+    let mut fetched = FetchedBlocks::default();
     let (Some(first_block), Some(last_block)) = (block_numbers.first(), block_numbers.last())
     else {
-        return Ok(Vec::new());
+        return Ok(fetched);
     };
     let run = *first_block..last_block + 1;
     let range = file.range_of(&run);
@@ -34,10 +60,9 @@ pub(super) async fn blocks(
         .reserve(2 * (range.end - range.start))
         .await?;
 
-    let mut verified_blocks = Vec::with_capacity(block_numbers.len());
-    let bad_blocks = get(inner, file, &run, block_numbers, &mut verified_blocks).await?;
+    let bad_blocks = get(inner, file, &run, block_numbers, &mut fetched.intact).await?;
     let (Some(first_block), Some(last_block)) = (bad_blocks.first(), bad_blocks.last()) else {
-        return Ok(verified_blocks);
+        return Ok(fetched);
     };
     let span = first_block.block_number..last_block.block_number + 1;
     let bad_numbers: Vec<u32> = bad_blocks.iter().map(|block| block.block_number).collect();
@@ -51,15 +76,14 @@ pub(super) async fn blocks(
         .metrics
         .refetched_blocks_total
         .inc_by(bad_numbers.len() as u64);
-    let bad_blocks = get(inner, file, &span, &bad_numbers, &mut verified_blocks).await?;
-    if let Some(block) = bad_blocks.first() {
-        inner
-            .metrics
-            .corrupt_blocks_total
-            .inc_by(bad_blocks.len() as u64);
-        return Err(corrupted(file, block));
-    }
-    Ok(verified_blocks)
+    let bad_blocks = get(inner, file, &span, &bad_numbers, &mut fetched.intact).await?;
+    inner
+        .metrics
+        .corrupt_blocks_total
+        .inc_by(bad_blocks.len() as u64);
+    let damage = |block: &BadBlock| (block.block_number, corrupted(file, block));
+    fetched.damaged = bad_blocks.iter().map(damage).collect();
+    Ok(fetched)
 }
 
 /// Unverified ranges of a file.
@@ -69,7 +93,7 @@ pub(super) struct ScatteredRanges {
     pub(super) is_in_page_cache: bool,
 }
 
-/// Fetches ascending ranges, as one batch from a local store, and otherwise coalesced.
+/// Fetches ascending ranges, as one batch from a local store, and otherwise joined across gaps of up to `gap_bytes`.
 ///
 /// Errors and cancel safety: as [`blocks`].
 #[boxed]
@@ -77,7 +101,8 @@ pub(super) async fn scattered_ranges(
     inner: &Inner,
     file: &CachedFile,
     wanted_ranges: &[Range<u64>],
-    limits: RequestLimits,
+    gap_bytes: u64,
+    admission: Admission,
 ) -> Result<ScatteredRanges> {
     if inner.bucket.kind() == StoreKind::Local
         && !wanted_ranges.is_empty()
@@ -90,8 +115,14 @@ pub(super) async fn scattered_ranges(
             is_in_page_cache: true,
         });
     }
-    let requests = coalesce(wanted_ranges, limits).into_iter();
-    let requests = requests.map(|request| ranges(inner, file, &wanted_ranges[request]));
+    let requests = coalesce(wanted_ranges, RequestLimits::with_gap(gap_bytes));
+    if admission != Admission::Bypass {
+        let sizes = wanted_ranges.iter().map(|range| range.end - range.start);
+        inner.charge(file, requests.len(), sizes.sum());
+    }
+    let requests = requests
+        .into_iter()
+        .map(|request| ranges(inner, file, &wanted_ranges[request]));
     let responses = try_join_all(requests).await?;
     Ok(ScatteredRanges {
         pieces: responses.into_iter().flatten().collect(),
@@ -231,9 +262,12 @@ fn verify<'a>(
             body.len().saturating_sub(range_in_body.start),
         ));
     };
+    let Some(sums) = &file.sums else {
+        return Ok(bytes);
+    };
     let sum = crc32c::crc32c(bytes);
     // The reader has checked that there is a checksum for each block.
-    if file.sums.get(block_number as usize) == Some(&sum) {
+    if sums.get(block_number as usize) == Some(&sum) {
         Ok(bytes)
     } else {
         Err(Mismatch::Sum(sum))
@@ -247,8 +281,8 @@ pub(super) fn blocks_in(
     bytes: &Bytes,
 ) -> impl Iterator<Item = (u32, Bytes)> {
     let end = start.saturating_add(bytes.len() as u64);
-    let block_numbers = (0..file.sums.len() as u32)
-        .skip_while(move |block_number| file.start_of(*block_number) < start);
+    let block_numbers =
+        (0..file.n_blocks()).skip_while(move |block_number| file.start_of(*block_number) < start);
     let block_numbers =
         block_numbers.take_while(move |block_number| file.start_of(*block_number) < end);
     block_numbers.filter_map(move |block_number| {
@@ -274,7 +308,8 @@ fn corrupted(file: &CachedFile, block: &BadBlock) -> Error {
     let range = file.range_of(&(block.block_number..block.block_number + 1));
     let (expected, found) = match block.mismatch {
         Mismatch::Sum(found_sum) => {
-            let expected = file.sums.get(block.block_number as usize).copied();
+            let sums = file.sums.as_deref().unwrap_or_default();
+            let expected = sums.get(block.block_number as usize).copied();
             (
                 format!("crc32c {:08x}", expected.unwrap_or_default()),
                 format!("crc32c {found_sum:08x}"),

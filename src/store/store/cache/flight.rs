@@ -3,25 +3,25 @@
 //! A flight is a shared future driven by any of its readers, so it outlives the reader that started it and is cancelled
 //! with the last one. Its blocks stay in the table until they have been inserted into memory.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared, try_join_all};
 
-use super::coalesce::{RequestLimits, coalesce};
+use super::fetch::FetchedBlocks;
 use super::{Admission, CachedFile, Inner, PartKey, fetch};
 use crate::error::Error;
 use crate::store::count::RequestCounter;
+use crate::types::limits::FILE_BLOCK_BYTES;
 use crate::types::lock::Mutex;
 
-/// The verified blocks of a flight, or its error.
-pub(super) type FlightResult = Result<Arc<[(u32, Bytes)]>, Arc<Error>>;
+/// The blocks of a flight, or its error.
+pub(super) type FlightResult = Result<Arc<FetchedBlocks>, Arc<Error>>;
 
 /// A reader's handle to a flight.
 pub(super) type FlightHandle = Shared<BoxFuture<'static, FlightResult>>;
@@ -50,7 +50,7 @@ impl Flights {
 struct Flight {
     id: u64,
     handle: WeakShared<BoxFuture<'static, FlightResult>>,
-    should_admit: Arc<AtomicBool>,
+    admission: Arc<Mutex<Admission>>,
 }
 
 impl fmt::Debug for Flight {
@@ -102,9 +102,8 @@ pub(super) fn join_or_start(
             && join(&mut joined_flights, flight)
         {
             n_joined += 1;
-            if admission == Admission::Keep {
-                flight.should_admit.store(true, Ordering::Relaxed);
-            }
+            let mut shared_admission = flight.admission.lock();
+            *shared_admission = admission.max(*shared_admission);
         } else if let Some(bytes) = inner.memory.get(&key.0) {
             hits.insert(block, bytes);
         } else {
@@ -112,8 +111,15 @@ pub(super) fn join_or_start(
         }
     }
     let mut handles: Vec<FlightHandle> = joined_flights.into_values().collect();
-    for request in group_into_requests(file, &unclaimed_blocks) {
-        let blocks = unclaimed_blocks[request].to_vec();
+    let blocks = with_free_blocks(inner, &table, file, &unclaimed_blocks, admission);
+    // Otherwise each read would fetch the whole file again.
+    let admission = if inner.rule.is_small(file.bytes) {
+        Admission::Keep
+    } else {
+        admission
+    };
+    for request in group_into_requests(inner, file, &blocks) {
+        let blocks = blocks[request].to_vec();
         handles.push(start(inner, &mut table, file, blocks, admission));
     }
     drop(table);
@@ -123,16 +129,49 @@ pub(super) fn join_or_start(
     handles
 }
 
+/// Adds to the ascending `wanted_blocks` the absent ones that cost no further request: those in the gaps, all of a small file, or the
+/// neighbours in a file that is being fetched whole.
+fn with_free_blocks(
+    inner: &Inner,
+    table: &Table,
+    file: &CachedFile,
+    wanted_blocks: &[u32],
+    admission: Admission,
+) -> Vec<u32> {
+    if !inner.rule.is_priced() {
+        return wanted_blocks.to_vec();
+    }
+    let mut blocks = BTreeSet::from_iter(wanted_blocks.iter().copied());
+    let mut remote_blocks = wanted_blocks.to_vec();
+    remote_blocks.retain(|block| !inner.disk.may_have(&file.key(*block)));
+    let is_absent = |block: &u32| {
+        let key = (file.key(*block), Arc::clone(&file.path));
+        !inner.holds(&key.0) && !table.by_block.contains_key(&key)
+    };
+    let unit_blocks = if admission != Admission::Bypass && inner.is_claimed(file) {
+        (inner.rule.claimed_unit_bytes() / FILE_BLOCK_BYTES).max(1) as u32
+    } else {
+        1
+    };
+    for request in group_into_requests(inner, file, &remote_blocks) {
+        let span = if inner.rule.is_small(file.bytes) {
+            0..file.n_blocks()
+        } else {
+            let start = remote_blocks[request.start] / unit_blocks * unit_blocks;
+            let end = (remote_blocks[request.end - 1] + 1).next_multiple_of(unit_blocks);
+            start..end.min(file.n_blocks())
+        };
+        blocks.extend(span.filter(is_absent));
+    }
+    blocks.into_iter().collect()
+}
+
 /// Groups ascending blocks into requests.
-fn group_into_requests(file: &CachedFile, blocks: &[u32]) -> Vec<Range<usize>> {
+fn group_into_requests(inner: &Inner, file: &CachedFile, blocks: &[u32]) -> Vec<Range<usize>> {
     let ranges = blocks
         .iter()
         .map(|block| file.range_of(&(*block..block + 1)));
-    let limits = RequestLimits {
-        gap_bytes: file.gap_bytes(),
-        ..RequestLimits::CACHE
-    };
-    coalesce(&ranges.collect::<Vec<_>>(), limits)
+    inner.rule.requests(file.bytes, &ranges.collect::<Vec<_>>())
 }
 
 /// Joins a flight at most once; `false` if its last reader was just dropped.
@@ -162,7 +201,7 @@ fn start(
         .iter()
         .map(|block| (file.key(*block), Arc::clone(&file.path)))
         .collect();
-    let should_admit = Arc::new(AtomicBool::new(admission == Admission::Keep));
+    let admission = Arc::new(Mutex::new(admission));
     let guard = FlightGuard {
         inner: Arc::clone(inner),
         id,
@@ -172,7 +211,7 @@ fn start(
         guard,
         file.clone(),
         blocks,
-        Arc::clone(&should_admit),
+        Arc::clone(&admission),
     ))
     .shared();
     let Some(weak_handle) = handle.downgrade() else {
@@ -183,7 +222,7 @@ fn start(
         let flight = Flight {
             id,
             handle: weak_handle.clone(),
-            should_admit: Arc::clone(&should_admit),
+            admission: Arc::clone(&admission),
         };
         table.by_block.insert(key, flight);
     }
@@ -194,26 +233,40 @@ async fn run_flight(
     guard: FlightGuard,
     file: CachedFile,
     block_numbers: Vec<u32>,
-    should_admit: Arc<AtomicBool>,
+    admission: Arc<Mutex<Admission>>,
 ) -> FlightResult {
     let inner = &guard.inner;
-    let mut blocks = Vec::with_capacity(block_numbers.len());
-    let misses = read_from_disk(inner, &file, block_numbers, &mut blocks).await;
-    let n_from_disk = blocks.len();
-    let requests = group_into_requests(&file, &misses);
+    let n_clearings = *inner.n_clearings.read();
+    let mut blocks = FetchedBlocks::default();
+    let misses = read_from_disk(inner, &file, block_numbers, &mut blocks.intact).await;
+    let n_from_disk = blocks.intact.len();
+    let requests = group_into_requests(inner, &file, &misses);
+    let n_requests = requests.len();
     let requests = requests
         .into_iter()
         .map(|request| fetch::blocks(inner, &file, &misses[request]));
-    let fetched_blocks = try_join_all(requests).await.map_err(Arc::new)?;
-    blocks.extend(fetched_blocks.into_iter().flatten());
-    if should_admit.load(Ordering::Relaxed) {
-        for (index, (block, bytes)) in blocks.iter().enumerate() {
-            let key = file.key(*block);
-            if index >= n_from_disk {
-                inner.disk.put_of(&file, key, bytes);
+    for fetched in try_join_all(requests).await.map_err(Arc::new)? {
+        blocks.intact.extend(fetched.intact);
+        blocks.damaged.extend(fetched.damaged);
+    }
+    let admission = *admission.lock();
+    if admission != Admission::Bypass {
+        let fetched_bytes = misses.len() as u64 * FILE_BLOCK_BYTES;
+        inner.charge(&file, n_requests, fetched_bytes);
+        let is_for_memory = inner.admits_to_memory(&file, admission, fetched_bytes);
+        let clearing_lock = inner.n_clearings.read();
+        if *clearing_lock == n_clearings {
+            for (index, (block, bytes)) in blocks.intact.iter().enumerate() {
+                let key = file.key(*block);
+                if index >= n_from_disk {
+                    inner.disk.put_of(&file, key, bytes);
+                }
+                if is_for_memory {
+                    inner.memory.insert(key, bytes.clone());
+                }
             }
-            inner.memory.insert(key, bytes.clone());
         }
+        drop(clearing_lock);
         inner
             .metrics
             .used_bytes
@@ -221,7 +274,7 @@ async fn run_flight(
     }
     // Deregister last, so that readers always find a block in either the table or memory.
     drop(guard);
-    Ok(blocks.into())
+    Ok(Arc::new(blocks))
 }
 
 /// Adds disk hits to `hits` and returns the misses.

@@ -3,7 +3,7 @@
 //! The contents are disposable, so they use foyer's format with no compatibility guarantee.
 
 use std::fmt;
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,9 @@ use foyer::{Code, Load};
 use futures::FutureExt;
 
 use super::PartKey;
+use super::default_folder::{self, PoolFolder};
 use super::disk::{ClearStamp, Disk, StoredPart};
+use super::folder_lock::{lock, unusable_folder_error};
 use super::partition::{Layout, Partition};
 use crate::boxed;
 use crate::error::{Error, Result};
@@ -59,9 +61,25 @@ impl CacheFolder {
     /// Opens or creates a cache directory with a capacity of `bytes`, recovering existing entries.
     ///
     /// Errors: `Unavailable` if another server uses it or it is not writable.
-    #[boxed]
     pub async fn open(path: &Path, bytes: u64) -> Result<Self> {
-        let lock = lock(path)?;
+        Self::open_locked(path, bytes, lock(path)?).await
+    }
+
+    /// Opens a cache of at most `max_bytes` in a folder below `pool`, which servers of any store may share. `store` identifies the store.
+    ///
+    /// Errors: `Unavailable` if the pool is not writable, not on a local disk, or short of space.
+    pub async fn open_in_pool(pool: &Path, store: u128, max_bytes: u64) -> Result<Self> {
+        let PoolFolder { path, bytes, lock } = default_folder::take(pool, store, max_bytes)?;
+        Self::open_locked(&path, bytes, lock).await
+    }
+
+    /// The directory.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    #[boxed]
+    async fn open_locked(path: &Path, bytes: u64, lock: File) -> Result<Self> {
         let share_bytes = bytes / PARTITION_DIVISOR;
         let supervisors = Tasks::default();
         let partition = async |name, bytes, buffer_bytes| {
@@ -109,28 +127,6 @@ async fn read_stamp(path: &Path) -> Option<ClearStamp> {
     })
 }
 
-fn lock(path: &Path) -> Result<File> {
-    let open = || {
-        std::fs::create_dir_all(path)?;
-        File::create(path.join("LOCK"))
-    };
-    let lock = open().map_err(|error| unusable_folder_error(path, &error))?;
-    match lock.try_lock() {
-        Ok(()) => Ok(lock),
-        Err(TryLockError::WouldBlock) => {
-            Err(unusable_folder_error(path, &"another server uses it"))
-        }
-        Err(TryLockError::Error(error)) => Err(unusable_folder_error(path, &error)),
-    }
-}
-
-fn unusable_folder_error(path: &Path, reason: &dyn fmt::Display) -> Error {
-    Error::unavailable(format!(
-        "cache folder `{}` cannot be used: {reason}",
-        path.display()
-    ))
-}
-
 #[async_trait]
 impl Disk for CacheFolder {
     fn capacity_bytes(&self) -> u64 {
@@ -169,6 +165,8 @@ impl Disk for CacheFolder {
             let outcome = partition.clear().await;
             outcome.map_err(|error| unusable_folder_error(&self.path, &error))?;
         }
+        default_folder::empty_unused_siblings(&self.path)
+            .map_err(|error| unusable_folder_error(&self.path, &error))?;
         let text = format!("{} {}", stamp.at_ms, stamp.erasure);
         let outcome = tokio::fs::write(self.path.join(STAMP_FILE), text).await;
         outcome.map_err(|error| unusable_folder_error(&self.path, &error))?;

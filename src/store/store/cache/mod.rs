@@ -2,7 +2,7 @@
 //!
 //! Owns: block admission and eviction, requests on a miss, checksum verification.
 //! Must not know: what a file contains, where its checksums are stored, when it is deleted.
-//! Read [`BlockCache::read`] first, then `coalesce.rs`, `flight.rs` and `fetch.rs`; `share.rs` for scan admission; `disk.rs`
+//! Read [`BlockCache::read`] first, then `rule.rs`, `flight.rs` and `fetch.rs`; `share.rs` for scan admission; `disk.rs`
 //! and `folder.rs` for the disk tier.
 //!
 //! Spawns no tasks or threads and reads no clock. Readers drive their own fetches, so the sequence of requests is deterministic.
@@ -23,27 +23,36 @@ use crate::error::Result;
 use crate::runtime::Wait;
 use crate::runtime::{FairSemaphore, MemoryBudget, Permit, SemaphoreLimits};
 use crate::telemetry::metrics::CacheMetrics;
+use crate::types::lock::{Mutex, RwLock};
 use crate::types::{ObjectRef, limits};
 
 mod assemble;
-pub mod coalesce;
+mod coalesce;
+mod copies;
 mod decoded;
+#[cfg(feature = "disk-cache")]
+mod default_folder;
 mod disk;
 mod evict;
 mod fetch;
 mod flight;
 #[cfg(feature = "disk-cache")]
 mod folder;
+#[cfg(feature = "disk-cache")]
+mod folder_lock;
 mod memory;
 #[cfg(feature = "disk-cache")]
 mod partition;
 mod pieces;
 mod presence;
+mod rent;
+mod rule;
 mod share;
 mod source;
 #[cfg(test)]
 #[allow(clippy::single_range_in_vec_init, reason = "one range is asked for")]
 mod tests;
+mod whole;
 
 use decoded::Priority;
 pub use decoded::ValueCache;
@@ -51,14 +60,18 @@ use disk::DiskTier;
 use evict::RekeyedFiles;
 use flight::Flights;
 use memory::MemoryTier;
+use rent::Rents;
 
 pub use self::assemble::Assembly;
+pub use copies::{CopyPlace, ObjectCopy};
 pub use decoded::Shortcuts;
 pub use disk::{ClearStamp, Disk, DiskRule, StoredPart};
 #[cfg(feature = "disk-cache")]
 pub use folder::CacheFolder;
 pub use pieces::SummedPiece;
+pub use rule::ReadRule;
 pub use share::{Purpose, ScanShare};
+pub use whole::WholeFetch;
 
 /// An immutable, content-addressed segment file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,17 +82,20 @@ pub struct CachedFile {
     pub bytes: u64,
     /// The cache key: [`BlockCache::name_of`] applied to the object's xxh3-128.
     pub hash: u128,
-    /// crc32c of each block of [`limits::FILE_BLOCK_BYTES`], the last one shorter.
-    pub sums: Arc<[u32]>,
+    /// crc32c of each block of [`limits::FILE_BLOCK_BYTES`], the last one shorter. `None` for a file whose pieces have their own
+    /// checksums, which only [`BlockCache::read_summed`] may read.
+    pub sums: Option<Arc<[u32]>>,
 }
 
-/// Whether fetched blocks are cached.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The place in which fetched blocks are cached. Readers that share a request get the highest of their admissions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Admission {
-    /// Caches the blocks, evicting others.
-    Keep,
-    /// Bypasses the cache, unless another reader of the same flight requests admission.
+    /// Nowhere: no query will read the blocks again.
     Bypass,
+    /// On the disk, or else in unused memory if the store is remote.
+    Spare,
+    /// On the disk and in memory, evicting others.
+    Keep,
 }
 
 /// Cache limits.
@@ -104,6 +120,8 @@ pub struct CacheLimits {
     pub work_bytes: u64,
     /// Maximum wait for a request permit, and again for memory, milliseconds.
     pub wait_ms: u64,
+    /// The bytes that cost as much as a request to a remote store.
+    pub request_price_bytes: u64,
 }
 
 impl CacheLimits {
@@ -124,6 +142,7 @@ impl CacheLimits {
             in_flight_gets: limits::CACHE_GETS_MAX,
             work_bytes: limits::QUERY_BYTES_DEFAULT,
             wait_ms: 30_000,
+            request_price_bytes: limits::REQUEST_PRICE_BYTES,
         }
     }
 
@@ -145,6 +164,10 @@ pub struct BlockCache(Arc<Inner>);
 /// Cache state, shared with fetches.
 struct Inner {
     bucket: Arc<dyn Bucket>,
+    rule: ReadRule,
+    rents: Mutex<Rents>,
+    /// Held while fetched bytes are admitted, so that no fetch which began before a clearing adds bytes after it.
+    n_clearings: RwLock<u64>,
     memory: MemoryTier,
     disk: DiskTier,
     decoded: ValueCache,
@@ -196,6 +219,13 @@ impl BlockCache {
         let value_step_bytes = (limits.decoded_bytes + limits.selected_bytes) / VALUE_STEPS;
         let borrowed_bytes = (VALUE_STEPS - 1) * value_step_bytes;
         Self(Arc::new(Inner {
+            rule: ReadRule::new(
+                bucket.kind(),
+                limits.request_price_bytes,
+                limits.capacity_bytes,
+            ),
+            rents: Mutex::default(),
+            n_clearings: RwLock::default(),
             bucket,
             memory: MemoryTier::new(
                 limits.capacity_bytes + borrowed_bytes,
@@ -233,8 +263,8 @@ impl BlockCache {
 
     /// Reads byte ranges of a file, in the given order, verified against the block checksums.
     ///
-    /// Tries memory, then in-flight fetches, then the disk, then the store, where nearby blocks share a request
-    /// ([`coalesce`]). A block that fails its checksum is refetched once.
+    /// Tries memory, then in-flight fetches, then the disk, then the store, by the [`ReadRule`].
+    /// A block that fails its checksum is refetched once.
     ///
     /// Requests are attributed to the caller that started them (`store::count`). Callers that share a request share its error.
     ///
@@ -295,9 +325,9 @@ impl BlockCache {
         } else {
             let flights = flight::join_or_start(&self.0, file, &misses, admission, &mut blocks);
             let _wait = Wait::Store.begin();
-            let pieces = try_join_all(flights).await;
-            for piece in pieces.map_err(|error| error.duplicate())? {
-                blocks.extend(piece.iter().cloned());
+            let results = try_join_all(flights).await;
+            for fetched in results.map_err(|error| error.duplicate())? {
+                fetched.copy_into(&mut blocks, &misses)?;
             }
         }
         Ok(blocks)
@@ -352,12 +382,14 @@ impl BlockCache {
             .await
     }
 
+    /// The rule by which files are read.
+    pub fn rule(&self) -> ReadRule {
+        self.0.rule
+    }
+
     /// Capacity of the disk tier, or of memory if there is no disk, bytes.
     pub fn room_bytes(&self) -> u64 {
-        self.0
-            .disk
-            .capacity_bytes()
-            .unwrap_or_else(|| self.0.memory.capacity_bytes() - self.0.value_bytes())
+        self.0.room_bytes()
     }
 
     /// Memory that codes can take without evicting a block, bytes.
@@ -419,6 +451,17 @@ impl BlockCache {
         self.0.selected.get(key)
     }
 
+    /// Caches the log position of a closed namespace, of size `bytes`, beside the decoded values.
+    pub fn remember<T: Any + Send + Sync>(&self, key: &str, value: Arc<T>, bytes: u64) {
+        self.0.decoded.insert(&key.into(), value, bytes);
+        self.0.reserve_for_values();
+    }
+
+    /// Removes and returns a value of [`Self::remember`].
+    pub fn recall<T: Any + Send + Sync>(&self, key: &str) -> Option<Arc<T>> {
+        self.0.decoded.take(key)
+    }
+
     /// Returns resident vector codes; `key` starts with their object's path.
     pub fn codes<T: Any + Send + Sync>(
         &self,
@@ -463,6 +506,43 @@ impl BlockCache {
 }
 
 impl Inner {
+    fn room_bytes(&self) -> u64 {
+        let disk_bytes = self.disk.capacity_bytes();
+        disk_bytes.unwrap_or_else(|| self.memory.capacity_bytes() - self.value_bytes())
+    }
+
+    /// Whether memory holds a part, or the disk is likely to.
+    fn holds(&self, key: &PartKey) -> bool {
+        self.memory.contains(key) || self.disk.may_have(key)
+    }
+
+    /// Whether memory takes `n_bytes` of a file.
+    fn admits_to_memory(&self, file: &CachedFile, admission: Admission, n_bytes: u64) -> bool {
+        match admission {
+            Admission::Bypass => false,
+            Admission::Spare => {
+                self.rule.is_priced()
+                    && !self.disk.accepts(&file.path)
+                    && n_bytes <= self.memory.unused_bytes()
+            }
+            Admission::Keep => true,
+        }
+    }
+
+    /// Whether a file is being fetched whole, or waits for that.
+    fn is_claimed(&self, file: &CachedFile) -> bool {
+        self.rule.is_priced() && self.rents.lock().is_claimed(file.hash)
+    }
+
+    /// Counts requests for `n_bytes` of a file towards fetching the file whole.
+    fn charge(&self, file: &CachedFile, n_requests: usize, n_bytes: u64) {
+        if self.rule.is_priced() && n_requests > 0 {
+            let room_bytes = self.room_bytes();
+            let mut rents = self.rents.lock();
+            rents.charge(file.hash, n_requests as u64, n_bytes, room_bytes);
+        }
+    }
+
     /// Resizes the block tier to the memory that codes and values leave.
     fn resize_blocks(&self) {
         self.memory.lend_capacity(|| {
@@ -499,17 +579,8 @@ impl fmt::Debug for BlockCache {
 }
 
 impl CachedFile {
-    /// Whether reads should spare bytes rather than requests.
-    pub fn is_large(&self) -> bool {
-        self.bytes >= limits::CACHE_LARGE_FILE_BYTES
-    }
-
-    /// The largest gap across which reads are coalesced.
-    pub fn gap_bytes(&self) -> u64 {
-        match self.is_large() {
-            true => limits::CACHE_LARGE_FILE_GAP_BYTES,
-            false => limits::CACHE_GAP_BYTES_MAX,
-        }
+    fn n_blocks(&self) -> u32 {
+        assemble::block_range(&(0..self.bytes)).end
     }
 
     fn key(&self, block: u32) -> PartKey {

@@ -1,19 +1,19 @@
 //! Pieces: ranges that are always read as a unit, cached contiguously so that searches need not concatenate blocks.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::future::{join_all, try_join};
+use futures::future::try_join;
 
-use super::coalesce::RequestLimits;
 use super::{Admission, BlockCache, CachedFile, Part, PartKey, assemble, fetch};
 use crate::boxed;
-use crate::error::{Error, Fact, Result};
+use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::store::count;
 
-/// Pieces extracted concurrently. There may be thousands, each reading whole blocks from disk.
-const EXTRACT_CONCURRENCY: usize = 32;
+/// Pieces that are cut from their blocks at a time. There may be thousands, each reading whole blocks from disk.
+const CUT_PIECES_MAX: usize = 128;
+/// The requests to a file after which its checksums are read in whole blocks, which only pay once more searches follow.
+const EARLY_REQUESTS_MAX: u64 = 16;
 
 /// A piece with a checksum of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,65 +25,75 @@ pub struct SummedPiece {
 }
 
 impl BlockCache {
-    /// Reads ascending pieces of a file that needs no block checksums. Pieces at most `gap_bytes` apart share a request. Fetched
-    /// pieces are cached on disk, and with [`Admission::Keep`] in memory.
+    /// Reads ascending pieces of a file that needs no block checksums.
     ///
     /// Errors: `Corrupted` if a piece fails its checksum twice; otherwise as [`BlockCache::read`]. Cancel safe.
     pub async fn read_summed(
         &self,
         file: &CachedFile,
         summed_pieces: &[SummedPiece],
-        gap_bytes: u64,
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
+        let n_clearings = *self.0.n_clearings.read();
         let ranges: Vec<Range<u64>> = summed_pieces
             .iter()
             .map(|piece| piece.range.clone())
             .collect();
-        let (mut pieces, misses) = self.cached_pieces(file, &ranges).await;
+        let (mut pieces, mut misses) = self.cached_pieces(file, &ranges).await;
         let n_hits = pieces.len() - misses.len();
+        let block_admission = admission.min(Admission::Spare);
+        for (index, piece) in self
+            .cut_from_blocks(file, &ranges, &misses, block_admission)
+            .await?
+        {
+            // The blocks are unverified, so a piece that fails is fetched by itself.
+            if crc32c::crc32c(&piece) == summed_pieces[index].checksum {
+                if admission == Admission::Keep {
+                    self.keep_in_memory(key(file, &ranges[index]), &piece, n_clearings);
+                }
+                pieces[index] = Some(piece);
+            }
+        }
+        misses.retain(|index| pieces[*index].is_none());
         self.0.metrics.observe_read(n_hits, 0, misses.len());
-        let missing_ranges: Vec<Range<u64>> =
-            misses.iter().map(|index| ranges[*index].clone()).collect();
-        let limits = RequestLimits {
-            gap_bytes,
-            ..RequestLimits::CACHE
-        };
-        let fetched = fetch::scattered_ranges(&self.0, file, &missing_ranges, limits).await?;
+        let missing_ranges = select(&ranges, &misses);
+        let gap_bytes = self.0.rule.gap_bytes(file.bytes);
+        let fetched =
+            fetch::scattered_ranges(&self.0, file, &missing_ranges, gap_bytes, admission).await?;
         for (index, mut piece) in misses.into_iter().zip(fetched.pieces) {
             if crc32c::crc32c(&piece) != summed_pieces[index].checksum {
                 piece = self.refetch(file, &summed_pieces[index]).await?;
             }
-            let key = key(file, &ranges[index]);
-            pieces[index] = Some(match admission {
-                Admission::Keep if fetched.is_in_page_cache => self.cache_piece(file, key, piece),
-                Admission::Keep => self.cache_copy(file, key, &piece),
-                Admission::Bypass => {
-                    self.0.disk.put_of(file, key, &piece);
-                    piece
-                }
-            });
+            if admission != Admission::Bypass && !fetched.is_in_page_cache {
+                piece = Bytes::copy_from_slice(&piece);
+            }
+            self.admit(file, &ranges[index], &piece, admission, n_clearings);
+            pieces[index] = Some(piece);
         }
         self.observe_used_bytes();
         Ok(pieces.into_iter().flatten().collect())
     }
 
-    /// Fetches ascending ranges without verifying or caching them: for checksums, whose damage shows when they are compared.
+    /// Reads ascending checksums, whose damage shows when they are compared. The first reads of a remote file fetch just these,
+    /// unverified and uncached.
     ///
-    /// Errors: `Unavailable`, as [`BlockCache::read`]. Cancel safe.
-    pub async fn read_unverified(
+    /// Errors and cancel safety: as [`BlockCache::read`].
+    pub async fn read_checksums(
         &self,
         file: &CachedFile,
         ranges: &[Range<u64>],
-        gap_bytes: u64,
     ) -> Result<Vec<Bytes>> {
-        let limits = RequestLimits {
-            gap_bytes,
-            ..RequestLimits::CACHE
-        };
-        Ok(fetch::scattered_ranges(&self.0, file, ranges, limits)
-            .await?
-            .pieces)
+        let rule = self.0.rule;
+        let is_early = rule.is_priced()
+            && !rule.is_small(file.bytes)
+            && self.0.rents.lock().n_requests(file.hash) < EARLY_REQUESTS_MAX
+            && !ranges.iter().any(|range| self.holds(file, range));
+        if !is_early {
+            return self.read(file, ranges, Admission::Keep).await;
+        }
+        let gap_bytes = rule.narrow_gap_bytes();
+        let fetched = fetch::scattered_ranges(&self.0, file, ranges, gap_bytes, Admission::Spare);
+        Ok(fetched.await?.pieces)
     }
 
     /// Reads a piece that failed its checksum again, since corruption may happen in transit.
@@ -109,42 +119,37 @@ impl BlockCache {
         .with_fact(Fact::Found(found)))
     }
 
-    /// Fetches and verifies ranges like [`BlockCache::read`], but [`Admission::Keep`] caches the ranges instead of their blocks.
+    /// Fetches and verifies ranges like [`BlockCache::read`], but memory keeps the ranges instead of their blocks.
     ///
     /// Errors and cancel safety: as [`BlockCache::read`].
     pub async fn read_pieces(
         &self,
         file: &CachedFile,
         ranges: &[Range<u64>],
-        admission: Admission,
     ) -> Result<Vec<Bytes>> {
-        let (mut pieces, missing_indexes) = self.cached_pieces(file, ranges).await;
-        if missing_indexes.is_empty() {
+        let n_clearings = *self.0.n_clearings.read();
+        let (mut pieces, misses) = self.cached_pieces(file, ranges).await;
+        if misses.is_empty() {
             self.0.metrics.observe_read(ranges.len(), 0, 0);
         } else {
-            let missing_ranges: Vec<Range<u64>> = missing_indexes
-                .iter()
-                .map(|index| ranges[*index].clone())
-                .collect();
-            let fetched_pieces = self.read_uncached(file, &missing_ranges).await?;
-            for (index, piece) in missing_indexes.into_iter().zip(fetched_pieces) {
-                pieces[index] = Some(match admission {
-                    Admission::Keep => self.cache_copy(file, key(file, &ranges[index]), &piece),
-                    Admission::Bypass => piece,
-                });
+            let fetched_pieces = self.read_spare(file, &select(ranges, &misses)).await?;
+            for (index, piece) in misses.into_iter().zip(fetched_pieces) {
+                let piece = Bytes::copy_from_slice(&piece);
+                self.admit(file, &ranges[index], &piece, Admission::Keep, n_clearings);
+                pieces[index] = Some(piece);
             }
             self.observe_used_bytes();
         }
         Ok(pieces.into_iter().flatten().collect())
     }
 
-    /// Reads ranges without caching their blocks.
+    /// Reads ranges whose blocks evict nothing from memory.
     #[boxed]
-    async fn read_uncached(&self, file: &CachedFile, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        self.read(file, ranges, Admission::Bypass).await
+    async fn read_spare(&self, file: &CachedFile, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        self.read(file, ranges, Admission::Spare).await
     }
 
-    /// Reads and caches ascending ranges that have their own checksums. Fetches only them, and gaps of up to `gap_bytes`.
+    /// Reads and caches ascending ranges that have their own checksums, and so need not be fetched in whole blocks.
     /// Ranges that the page cache holds evict nothing from memory: few are read twice, and caching one costs more than reading it.
     ///
     /// `sums` returns the crc32c of the uncached ranges, given their indexes in `ranges`, and runs concurrently with
@@ -155,58 +160,47 @@ impl BlockCache {
         &self,
         file: &CachedFile,
         ranges: &[Range<u64>],
-        gap_bytes: u64,
         sums: impl FnOnce(Vec<usize>) -> F,
     ) -> Result<Vec<Bytes>>
     where
         F: Future<Output = Result<Vec<u32>>>,
     {
-        let (mut pieces, mut missing_indexes) = self.cached_pieces(file, ranges).await;
-        let is_in_blocks = |index: &usize| self.may_hold_first_block(file, &ranges[*index]);
-        let in_blocks: Vec<usize> = missing_indexes
-            .iter()
-            .copied()
-            .filter(is_in_blocks)
-            .collect();
-        for indexes in in_blocks.chunks(EXTRACT_CONCURRENCY) {
-            let extractions = indexes
-                .iter()
-                .map(|index| self.extract_cached(file, &ranges[*index]));
-            for (index, piece) in indexes.iter().zip(join_all(extractions).await) {
-                pieces[*index] = piece;
-            }
-        }
-        missing_indexes.retain(|index| pieces[*index].is_none());
-        let n_hits = pieces.len() - missing_indexes.len();
-        self.0
-            .metrics
-            .observe_read(n_hits, 0, missing_indexes.len());
-        if !missing_indexes.is_empty() {
-            let missing_ranges: Vec<Range<u64>> = missing_indexes
-                .iter()
-                .map(|index| ranges[*index].clone())
-                .collect();
-            let limits = RequestLimits {
-                gap_bytes,
-                ..RequestLimits::CACHE
-            };
-            let requests = fetch::scattered_ranges(&self.0, file, &missing_ranges, limits);
-            let (sums, fetched) = try_join(sums(missing_indexes.clone()), requests).await?;
-            let mut sums = sums.into_iter();
-            let should_cache = !(fetched.is_in_page_cache && self.0.memory.is_nearly_full());
-            for (index, mut piece) in missing_indexes.into_iter().zip(fetched.pieces) {
-                if sums.next() != Some(crc32c::crc32c(&piece)) {
-                    let range = std::slice::from_ref(&ranges[index]);
-                    let fetched_pieces = self.read_uncached(file, range).await?;
-                    piece = fetched_pieces.into_iter().next().unwrap_or_default();
-                }
-                match should_cache {
-                    true => piece = self.cache_copy(file, key(file, &ranges[index]), &piece),
-                    false => self.0.disk.put_of(file, key(file, &ranges[index]), &piece),
-                }
+        let n_clearings = *self.0.n_clearings.read();
+        let (mut pieces, mut misses) = self.cached_pieces(file, ranges).await;
+        let n_hits = pieces.len() - misses.len();
+        if !misses.is_empty() {
+            let cut_pieces = self.cut_and_keep(file, ranges, &misses, n_clearings);
+            for (index, piece) in cut_pieces.await? {
                 pieces[index] = Some(piece);
             }
-            if should_cache {
+            misses.retain(|index| pieces[*index].is_none());
+        }
+        self.0.metrics.observe_read(n_hits, 0, misses.len());
+        if !misses.is_empty() {
+            let missing_ranges = select(ranges, &misses);
+            let gap_bytes = self.0.rule.gap_bytes(file.bytes);
+            let requests =
+                fetch::scattered_ranges(&self.0, file, &missing_ranges, gap_bytes, Admission::Keep);
+            let (sums, fetched) = try_join(sums(misses.clone()), requests).await?;
+            let mut sums = sums.into_iter();
+            let admission = if fetched.is_in_page_cache && self.0.memory.is_nearly_full() {
+                Admission::Spare
+            } else {
+                Admission::Keep
+            };
+            for (index, mut piece) in misses.into_iter().zip(fetched.pieces) {
+                if sums.next() != Some(crc32c::crc32c(&piece)) {
+                    let range = std::slice::from_ref(&ranges[index]);
+                    let fetched_pieces = self.read_spare(file, range).await?;
+                    piece = fetched_pieces.into_iter().next().unwrap_or_default();
+                }
+                if admission == Admission::Keep {
+                    piece = Bytes::copy_from_slice(&piece);
+                }
+                self.admit(file, &ranges[index], &piece, admission, n_clearings);
+                pieces[index] = Some(piece);
+            }
+            if admission == Admission::Keep {
                 self.observe_used_bytes();
             }
         }
@@ -237,41 +231,85 @@ impl BlockCache {
         (pieces, missing_indexes)
     }
 
-    /// Whether [`Self::extract_cached`] is worth trying.
-    fn may_hold_first_block(&self, file: &CachedFile, range: &Range<u64>) -> bool {
-        let key = file.key(assemble::block_range(range).start);
-        self.0.memory.contains(&key) || self.0.disk.may_have(&key)
-    }
-
-    /// Extracts a piece from blocks cached in memory or on disk.
-    async fn extract_cached(&self, file: &CachedFile, range: &Range<u64>) -> Option<Bytes> {
-        assemble::check_range(file, range).ok()?;
-        let mut blocks = BTreeMap::new();
-        for block_number in assemble::block_range(range) {
-            let key = file.key(block_number);
-            let block = match self.0.memory.get(&key) {
-                Some(block) => {
-                    count::record_memory_hit(block.len());
-                    block
-                }
-                None => self.0.disk.get_all(&[key]).await.pop()??,
-            };
-            blocks.insert(block_number, block);
+    /// Like [`Self::cut_from_blocks`]. Memory keeps the blocks from the disk while it has room, and otherwise just the pieces.
+    #[boxed]
+    async fn cut_and_keep(
+        &self,
+        file: &CachedFile,
+        ranges: &[Range<u64>],
+        indexes: &[usize],
+        n_clearings: u64,
+    ) -> Result<Vec<(usize, Bytes)>> {
+        let admission = if self.0.memory.is_nearly_full() {
+            Admission::Spare
+        } else {
+            Admission::Keep
+        };
+        let pieces = self.cut_from_blocks(file, ranges, indexes, admission);
+        let pieces = pieces.await?;
+        for (index, piece) in &pieces {
+            let first_block = assemble::block_range(&ranges[*index]).start;
+            if !self.0.memory.contains(&file.key(first_block)) {
+                self.keep_in_memory(key(file, &ranges[*index]), piece, n_clearings);
+            }
         }
-        assemble::cut(file, std::slice::from_ref(range), &blocks)
-            .ok()?
-            .pop()
+        Ok(pieces)
     }
 
-    /// Caches a copy of a piece that may be a slice of a larger buffer.
-    fn cache_copy(&self, file: &CachedFile, key: PartKey, piece: &[u8]) -> Bytes {
-        self.cache_piece(file, key, Bytes::copy_from_slice(piece))
+    /// Reads the ranges at `indexes` that lie in cached blocks, or in a file that is wanted whole. Leaves out what damage keeps from
+    /// being read so, since a piece may be intact in a damaged block. Errors: `Unavailable`.
+    async fn cut_from_blocks(
+        &self,
+        file: &CachedFile,
+        ranges: &[Range<u64>],
+        indexes: &[usize],
+        admission: Admission,
+    ) -> Result<Vec<(usize, Bytes)>> {
+        let is_wanted_whole = self.0.rule.is_small(file.bytes)
+            || (admission != Admission::Bypass && self.0.is_claimed(file));
+        let is_in_blocks = |index: &usize| {
+            let range = &ranges[*index];
+            is_wanted_whole
+                || (assemble::check_range(file, range).is_ok()
+                    && assemble::block_range(range).all(|block| self.0.holds(&file.key(block))))
+        };
+        let indexes: Vec<usize> = indexes.iter().copied().filter(is_in_blocks).collect();
+        let mut pieces = Vec::with_capacity(indexes.len());
+        for indexes in indexes.chunks(CUT_PIECES_MAX) {
+            match Box::pin(self.read(file, &select(ranges, indexes), admission)).await {
+                Ok(cut_pieces) => pieces.extend(indexes.iter().copied().zip(cut_pieces)),
+                Err(error) if error.kind() == ErrorKind::Unavailable => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(pieces)
     }
 
-    fn cache_piece(&self, file: &CachedFile, key: PartKey, piece: Bytes) -> Bytes {
-        self.0.disk.put_of(file, key, &piece);
-        self.0.memory.insert(key, piece.clone());
-        piece
+    /// Caches a fetched piece that has an allocation of its own, unless the cache was emptied since its read began.
+    pub(super) fn admit(
+        &self,
+        file: &CachedFile,
+        range: &Range<u64>,
+        piece: &Bytes,
+        admission: Admission,
+        n_clearings: u64,
+    ) {
+        let clearing_lock = self.0.n_clearings.read();
+        if admission == Admission::Bypass || *clearing_lock != n_clearings {
+            return;
+        }
+        self.0.disk.put_of(file, key(file, range), piece);
+        if self.0.admits_to_memory(file, admission, piece.len() as u64) {
+            self.0.memory.insert(key(file, range), piece.clone());
+        }
+    }
+
+    /// Like [`Self::admit`], for a copy of a piece whose blocks are on the disk.
+    fn keep_in_memory(&self, key: PartKey, piece: &[u8], n_clearings: u64) {
+        let clearing_lock = self.0.n_clearings.read();
+        if *clearing_lock == n_clearings {
+            self.0.memory.insert(key, Bytes::copy_from_slice(piece));
+        }
     }
 
     /// Updates the gauge, which locks every shard.
@@ -286,6 +324,10 @@ fn key(file: &CachedFile, range: &Range<u64>) -> PartKey {
         hash: file.hash,
         part: Part::Piece(range.start),
     }
+}
+
+fn select(ranges: &[Range<u64>], indexes: &[usize]) -> Vec<Range<u64>> {
+    indexes.iter().map(|index| ranges[*index].clone()).collect()
 }
 
 /// Returns the indexes of the misses.

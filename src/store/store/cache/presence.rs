@@ -10,7 +10,7 @@ use crate::store::count;
 impl BlockCache {
     /// Whether memory or disk holds a range: as a piece, or its first and last block.
     pub fn holds(&self, file: &CachedFile, range: &Range<u64>) -> bool {
-        let is_cached = |key: PartKey| self.0.memory.contains(&key) || self.0.disk.may_have(&key);
+        let is_cached = |key: PartKey| self.0.holds(&key);
         let mut blocks = assemble::block_range(range);
         let mut end_blocks = [blocks.next(), blocks.next_back()].into_iter().flatten();
         is_cached(PartKey {

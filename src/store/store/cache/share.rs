@@ -15,6 +15,11 @@ pub enum Purpose {
 }
 
 impl Purpose {
+    /// A scan whose result is cached in memory, so that its blocks only spare a later request.
+    pub fn load() -> Self {
+        Self::Scan(ScanShare::with_excess(0, Admission::Spare))
+    }
+
     /// Decides admission for a read of `bytes`.
     pub fn admission(&self, bytes: u64) -> Admission {
         match self {
@@ -35,22 +40,36 @@ pub struct ScanShare(Arc<Share>);
 struct Share {
     bytes: u64,
     used_bytes: AtomicU64,
+    /// The admission of reads beyond the quota.
+    excess: Admission,
 }
 
 impl ScanShare {
-    /// Creates a quota of `bytes`.
+    /// Creates a quota of `bytes`, beyond which nothing is cached.
     pub fn new(bytes: u64) -> Self {
+        Self::with_excess(bytes, Admission::Bypass)
+    }
+
+    fn with_excess(bytes: u64, excess: Admission) -> Self {
         Self(Arc::new(Share {
             bytes,
+            excess,
             used_bytes: AtomicU64::new(0),
         }))
     }
 
     /// Returns a file's share of `bytes`, proportional to its size. Every file fits if `bytes` covers their total size.
-    pub fn for_file(bytes: u64, file_bytes: u64, all_files_bytes: u64) -> Self {
+    ///
+    /// The rest goes to the disk if all files together take at most half of `room_bytes`. A larger scan would only evict its own start.
+    pub fn for_file(bytes: u64, file_bytes: u64, all_files_bytes: u64, room_bytes: u64) -> Self {
         let file_share_bytes =
             u128::from(bytes) * u128::from(file_bytes) / u128::from(all_files_bytes.max(1));
-        Self::new(u64::try_from(file_share_bytes).unwrap_or(u64::MAX))
+        let excess = if all_files_bytes <= room_bytes / 2 {
+            Admission::Spare
+        } else {
+            Admission::Bypass
+        };
+        Self::with_excess(u64::try_from(file_share_bytes).unwrap_or(u64::MAX), excess)
     }
 
     fn admit(&self, bytes: u64) -> Admission {
@@ -58,7 +77,7 @@ impl ScanShare {
         if used_before.saturating_add(bytes) <= self.0.bytes {
             Admission::Keep
         } else {
-            Admission::Bypass
+            self.0.excess
         }
     }
 }
@@ -81,7 +100,7 @@ mod tests {
         for (bytes, files) in [(10, [3, 7]), (11, [1, 10]), (u64::MAX, [1 << 40, 1 << 50])] {
             let total_bytes = files.iter().sum();
             for file in files {
-                let scan = Purpose::Scan(ScanShare::for_file(bytes, file, total_bytes));
+                let scan = Purpose::Scan(ScanShare::for_file(bytes, file, total_bytes, 0));
                 assert_eq!(
                     scan.admission(file),
                     Admission::Keep,
@@ -89,10 +108,12 @@ mod tests {
                 );
             }
         }
-        let half = Purpose::Scan(ScanShare::for_file(10, 8, 20));
+        let half = Purpose::Scan(ScanShare::for_file(10, 8, 20, 39));
         assert_eq!(half.admission(4), Admission::Keep);
         assert_eq!(half.admission(1), Admission::Bypass);
-        let empty_scan = Purpose::Scan(ScanShare::for_file(10, 0, 0));
-        assert_eq!(empty_scan.admission(1), Admission::Bypass);
+        let beside_disk = Purpose::Scan(ScanShare::for_file(10, 8, 20, 40));
+        assert_eq!(beside_disk.admission(5), Admission::Spare);
+        let empty_scan = Purpose::Scan(ScanShare::for_file(10, 0, 0, 0));
+        assert_ne!(empty_scan.admission(1), Admission::Keep);
     }
 }

@@ -42,7 +42,7 @@ impl BlockCache {
             return Ok(cached_source);
         }
         let ranges = std::slice::from_ref(&range);
-        let range_bytes = self.read(file, ranges, Admission::Bypass).await?;
+        let range_bytes = self.read(file, ranges, Admission::Spare).await?;
         let source_bytes = range_bytes.into_iter().next();
         let bytes =
             source_bytes.ok_or_else(|| Error::internal("a single-range read returned no range"))?;

@@ -20,6 +20,10 @@ use crate::types::limits;
 mod capacity;
 #[cfg(feature = "disk-cache")]
 mod disk;
+#[cfg(feature = "disk-cache")]
+mod pool;
+#[cfg(feature = "disk-cache")]
+mod remote;
 
 const BLOCK: u64 = 64 << 10;
 
@@ -100,11 +104,7 @@ fn file(path: &str, content: &Bytes) -> CachedFile {
         path: path.into(),
         bytes: content.len() as u64,
         hash: 7,
-        sums: content
-            .chunks(BLOCK as usize)
-            .map(crc32c::crc32c)
-            .collect::<Vec<_>>()
-            .into(),
+        sums: Some(content.chunks(BLOCK as usize).map(crc32c::crc32c).collect()),
     }
 }
 
@@ -141,7 +141,7 @@ async fn adjacent_cold_blocks_are_fetched_together_and_then_cached() {
 }
 
 #[tokio::test]
-async fn read_across_a_small_gap_sends_one_request_and_does_not_cache_the_gap() {
+async fn local_read_across_a_small_gap_sends_one_request_and_does_not_cache_the_gap() {
     let setup = Setup::new().await;
     let ends = [0..1, 3 * BLOCK..3 * BLOCK + 1];
     let read = setup.cache.read(&setup.file, &ends, Admission::Keep).await;
@@ -300,9 +300,9 @@ async fn block_that_fails_its_checksum_twice_is_corrupt_and_not_cached() {
     assert_eq!(setup.gets(), 2);
     assert_eq!(setup.counting.snapshot().read_bytes, 5 * BLOCK);
     assert_eq!(setup.metrics.cache.corrupt_blocks_total.get(), 1);
-    assert_eq!(setup.cache.used_bytes(), 0);
     // The corruption was in transit; the object is intact.
     setup.read(0..4 * BLOCK).await.expect("it is well");
+    assert_eq!(setup.counting.snapshot().read_bytes, 6 * BLOCK);
 }
 
 #[tokio::test]
@@ -550,7 +550,7 @@ async fn checksummed_read_may_span_more_blocks_than_the_read_limit() {
         path: "seg/a.parquet".into(),
         bytes: N_BLOCKS * BLOCK,
         hash: 7,
-        sums: vec![crc32c::crc32c(&content[..BLOCK as usize]); N_BLOCKS as usize].into(),
+        sums: Some(vec![crc32c::crc32c(&content[..BLOCK as usize]); N_BLOCKS as usize].into()),
     };
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     bucket.put(&file.path, content).await.expect("it is stored");
@@ -560,8 +560,6 @@ async fn checksummed_read_may_span_more_blocks_than_the_read_limit() {
     let pieces = (0..N_BLOCKS).map(|block| block * BLOCK..block * BLOCK + 16);
     let pieces: Vec<Range<u64>> = pieces.collect();
     let sums = async |absent: Vec<usize>| Ok(vec![crc32c::crc32c(&[0; 16]); absent.len()]);
-    let read = cache
-        .read_checksummed(&file, &pieces, limits::CACHE_GAP_BYTES_MAX, sums)
-        .await;
+    let read = cache.read_checksummed(&file, &pieces, sums).await;
     assert_eq!(read.expect("all of them").len(), pieces.len());
 }

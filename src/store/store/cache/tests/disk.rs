@@ -14,7 +14,7 @@ use crate::types::lock::Mutex;
 
 /// The fault applied to every read, or for `Full` to every put.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fault {
+pub(super) enum Fault {
     None,
     Full,
     Unreadable,
@@ -27,13 +27,13 @@ enum Fault {
 
 /// A disk in memory.
 #[derive(Debug)]
-struct TestDisk {
+pub(super) struct TestDisk {
     fault: Mutex<Fault>,
     parts: Mutex<BTreeMap<PartKey, StoredPart>>,
 }
 
 impl TestDisk {
-    fn new(fault: Fault) -> Arc<Self> {
+    pub(super) fn new(fault: Fault) -> Arc<Self> {
         Arc::new(Self {
             fault: Mutex::new(fault),
             parts: Mutex::default(),
@@ -95,7 +95,7 @@ async fn read_all_kinds(setup: &Setup) {
     assert_eq!(read, setup.slice(range));
     let pieces = [7 * BLOCK + 3..8 * BLOCK + 9, 9 * BLOCK..BYTES];
     let (cache, file) = (&setup.cache, &setup.file);
-    let read = cache.read_pieces(file, &pieces, Admission::Keep).await;
+    let read = cache.read_pieces(file, &pieces).await;
     for (piece, range) in read.expect("pieces").iter().zip(&pieces) {
         assert_eq!(piece, &setup.slice(range.clone()));
     }
@@ -167,14 +167,20 @@ async fn hanging_disk_is_skipped_with_exponential_backoff() {
         start_time.elapsed().as_millis()
     };
     assert_eq!(read().await, 100);
-    for _ in 0..64 {
+    // A read looks for the source, and then for its two blocks.
+    for _ in 0..20 {
         assert_eq!(read().await, 0);
     }
-    assert_eq!(read().await, 100);
-    for _ in 0..128 {
-        assert_eq!(read().await, 0);
+    let mut n_quick_reads = 0;
+    while read().await == 0 {}
+    while read().await == 0 {
+        n_quick_reads += 1;
     }
+    assert!((41..=43).contains(&n_quick_reads), "{n_quick_reads}");
     *disk.fault.lock() = Fault::None;
+    for _ in 0..256 / 3 + 1 {
+        read().await;
+    }
     let gets = setup.gets();
     read().await;
     assert_eq!(setup.gets(), gets, "the disk is asked again");
@@ -209,8 +215,6 @@ async fn bypassing_read_writes_nothing_to_disk() {
     let ranges = [0..BYTES];
     let (cache, file) = (&setup.cache, &setup.file);
     let read = cache.read(file, &ranges, Admission::Bypass).await;
-    read.expect("it is read");
-    let read = cache.read_pieces(file, &ranges, Admission::Bypass).await;
     read.expect("it is read");
     assert!(disk.parts.lock().is_empty());
 }

@@ -1,0 +1,154 @@
+//! The rule by which every file is read, from the price of a request in bytes. Pure.
+//!
+//! A small file is read whole, near ranges share a request, and a larger file is fetched whole once its pieces have cost as much
+//! (`rent.rs`). `docs/decisions/0029-reads-are-priced.md` has the reasons.
+
+use std::ops::Range;
+
+use super::coalesce::{RequestLimits, coalesce};
+use crate::store::StoreKind;
+use crate::types::limits;
+
+/// Reading a file in pieces takes at least so many requests.
+const PIECEWISE_REQUESTS_MIN: u64 = 2;
+/// A file is small only if the memory cache holds so many of its size.
+const SMALL_FILES_IN_MEMORY_MIN: u64 = 8;
+/// The widest gap that a request spans. Requests of one query run side by side, so a gap saves only a fee and some CPU.
+const WIDE_GAP_BYTES: u64 = 128 << 10;
+/// The same for ranges whose gaps would add up to more than a first query can wait for.
+const NARROW_GAP_BYTES: u64 = 32 << 10;
+/// The size from which a file gets narrow gaps.
+const LARGE_FILE_BYTES: u64 = 32 << 20;
+
+/// The way in which the files of one store are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadRule {
+    /// The bytes that cost as much as a request. `None` for a local store, whose files the operating system caches.
+    request_price_bytes: Option<u64>,
+    small_file_bytes: u64,
+}
+
+impl ReadRule {
+    pub(super) fn new(store: StoreKind, request_price_bytes: u64, memory_bytes: u64) -> Self {
+        match store {
+            StoreKind::Http => Self {
+                request_price_bytes: Some(request_price_bytes),
+                small_file_bytes: (PIECEWISE_REQUESTS_MIN * request_price_bytes)
+                    .min(memory_bytes / SMALL_FILES_IN_MEMORY_MIN),
+            },
+            StoreKind::Local | StoreKind::Memory => Self {
+                request_price_bytes: None,
+                small_file_bytes: 0,
+            },
+        }
+    }
+
+    /// The bytes that cost as much as a request, given the prices of a million requests and of a GiB. Time is the only price of free
+    /// bytes.
+    pub fn request_price_bytes(million_requests_price: f64, gibibyte_price: f64) -> u64 {
+        if gibibyte_price <= 0.0 {
+            return limits::REQUEST_PRICE_BYTES;
+        }
+        let n_bytes = million_requests_price / 1e6 / gibibyte_price * (1_u64 << 30) as f64;
+        limits::REQUEST_PRICE_BYTES.min(n_bytes as u64)
+    }
+
+    /// Whether requests have a price, so that every fetched byte is worth keeping.
+    pub(super) fn is_priced(self) -> bool {
+        self.request_price_bytes.is_some()
+    }
+
+    /// Whether the first read of a file fetches all of the file.
+    pub fn is_small(self, file_bytes: u64) -> bool {
+        file_bytes <= self.small_file_bytes
+    }
+
+    /// Whether so many requests have cost as much as the whole file.
+    pub(super) fn has_paid_for(self, n_requests: u64, file_bytes: u64) -> bool {
+        self.request_price_bytes
+            .is_some_and(|price_bytes| n_requests.saturating_mul(price_bytes) >= file_bytes)
+    }
+
+    /// The aligned unit in which queries read a file that is being fetched whole. All its bytes are wanted then, and the fetch may take
+    /// longer than hundreds of queries' pieces.
+    pub(super) fn claimed_unit_bytes(self) -> u64 {
+        self.request_price_bytes.unwrap_or_default() / 2
+    }
+
+    /// The bytes to fetch with a footer at `footer_offset`, if the query is likely to need `useful_bytes` of them.
+    pub fn lead_bytes(self, footer_offset: u64, useful_bytes: u64) -> u64 {
+        if self.is_small(footer_offset) {
+            footer_offset
+        } else if self.is_priced() {
+            useful_bytes.min(footer_offset)
+        } else {
+            0
+        }
+    }
+
+    /// The widest gap that a request to a file spans.
+    pub fn gap_bytes(self, file_bytes: u64) -> u64 {
+        if self.is_small(file_bytes) {
+            file_bytes
+        } else if file_bytes < LARGE_FILE_BYTES {
+            WIDE_GAP_BYTES.min(self.request_price_bytes.unwrap_or(u64::MAX))
+        } else {
+            self.narrow_gap_bytes()
+        }
+    }
+
+    pub(super) fn narrow_gap_bytes(self) -> u64 {
+        NARROW_GAP_BYTES.min(self.request_price_bytes.unwrap_or(u64::MAX))
+    }
+
+    /// Groups ascending, disjoint ranges of a file into requests, each a run of indexes into `ranges`.
+    pub fn requests(self, file_bytes: u64, ranges: &[Range<u64>]) -> Vec<Range<usize>> {
+        coalesce(ranges, RequestLimits::with_gap(self.gap_bytes(file_bytes)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn remote(request_price_bytes: u64) -> ReadRule {
+        ReadRule::new(StoreKind::Http, request_price_bytes, 64 * MIB)
+    }
+
+    #[test]
+    fn file_is_small_if_it_costs_at_most_two_requests_and_an_eighth_of_the_memory() {
+        assert!(remote(MIB).is_small(2 * MIB));
+        assert!(!remote(MIB).is_small(2 * MIB + 1));
+        let little_memory = ReadRule::new(StoreKind::Http, MIB, 8 * MIB);
+        assert!(little_memory.is_small(MIB) && !little_memory.is_small(MIB + 1));
+    }
+
+    #[test]
+    fn local_files_are_never_fetched_whole() {
+        let local = ReadRule::new(StoreKind::Local, MIB, 64 * MIB);
+        assert!(!local.is_small(1));
+        assert!(!local.has_paid_for(u64::MAX, 1));
+        assert_eq!(local.lead_bytes(MIB, MIB), 0);
+    }
+
+    #[test]
+    fn gaps_narrow_as_files_grow() {
+        let ends = [0..1, 100 << 10..101 << 10, MIB..MIB + 1];
+        let n_requests = |file_bytes| remote(MIB).requests(file_bytes, &ends).len();
+        assert_eq!([2 * MIB, 31 * MIB, 32 * MIB].map(n_requests), [1, 2, 3]);
+    }
+
+    #[test]
+    fn priced_bytes_make_reads_sparing() {
+        assert_eq!(ReadRule::request_price_bytes(0.4, 0.0), MIB);
+        assert_eq!(ReadRule::request_price_bytes(0.4, 1e-9), MIB);
+        let price_bytes = ReadRule::request_price_bytes(0.4, 0.09);
+        assert_eq!(price_bytes, 4_772);
+        let rule = remote(price_bytes);
+        assert!(!rule.is_small(10_000));
+        assert_eq!(rule.gap_bytes(MIB), price_bytes);
+        assert!(!rule.has_paid_for(200, MIB) && rule.has_paid_for(220, MIB));
+    }
+}
