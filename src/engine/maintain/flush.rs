@@ -192,6 +192,14 @@ pub(crate) fn flush_for_status_poll(namespace: &Arc<Namespace>) {
             .max(STATUS_FLUSH_DELAY_MS),
     };
     flush_after(namespace, wait_ms, |flusher| &flusher.has_status_timer);
+    // A small tail does not keep its namespace open, and the timer would end with the handle.
+    if namespace.shared.works_in_background() {
+        let handle = Arc::clone(namespace);
+        namespace.shared.tasks.spawn_background(async move {
+            let wait = sleep_ms(wait_ms + STATUS_FLUSH_DELAY_MS);
+            handle.shared.shutdown.unless_triggered(wait).await;
+        });
+    }
 }
 
 /// Clears the pending flag and starts a background flush after a delay.

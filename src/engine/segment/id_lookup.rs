@@ -201,8 +201,9 @@ impl SegmentReader {
             std::future::ready(Ok(misses.into_iter().filter_map(checksum).collect()))
         };
         let cache = self.cache();
+        let gap_bytes = cache.rule().sparing_gap_bytes(ranges);
         cache
-            .read_checksummed(&files.index, ranges, checksums)
+            .read_checksummed(&files.index, ranges, gap_bytes, checksums)
             .await
     }
 

@@ -157,8 +157,9 @@ impl SegmentReader {
                 Ok(sums.map(|bytes| sum(bytes).unwrap_or_default()).collect())
             }
         };
+        let gap_bytes = cache.rule().gap_bytes(files.parquet.bytes);
         let vectors = cache
-            .read_checksummed(&files.parquet, &vector_ranges.ranges, sums)
+            .read_checksummed(&files.parquet, &vector_ranges.ranges, gap_bytes, sums)
             .await?;
         Ok(vector_ranges.into_vectors(vectors))
     }

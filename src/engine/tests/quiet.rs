@@ -199,6 +199,17 @@ async fn small_tail_is_flushed_by_age_only_if_the_age_is_set() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn flush_for_a_poll_of_the_index_status_keeps_its_namespace_open() {
+    let server = Server::new(&RemoteStore::new(), 1, 0);
+    server.write(1).await;
+    sleep_ms(MINUTE_MS).await;
+    server.engine.admin().bring_up_to_date(&name());
+    assert_eq!(server.engine.jobs().close_idle(0), 0);
+    sleep_ms(MINUTE_MS).await;
+    assert_eq!(server.n_unflushed_rows().await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn tail_whose_flush_pays_is_flushed_by_another_server_after_a_crash() {
     let store = RemoteStore::new();
     let other = Server::new(&store, 2, 0);

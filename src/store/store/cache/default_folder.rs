@@ -1,6 +1,7 @@
-//! The place of a disk cache that nobody has configured: a numbered folder in a pool that the user's servers share.
+//! The place of a disk cache that nobody has configured: a folder in a pool that the user's servers share.
 //!
 //! A server holds the lock of its folder. The marker tells the store and the size, so that a restarted server finds its cache again.
+//! No name is used twice, so a server whose folder was deleted never writes into that of another.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -18,29 +19,40 @@ const MARKER_FILE: &str = "STORE";
 #[derive(Debug)]
 pub(super) struct PoolFolder {
     pub(super) path: PathBuf,
-    pub(super) bytes: u64,
+    pub(super) marker: Marker,
     pub(super) lock: File,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Marker {
+pub(super) struct Marker {
     store: u128,
-    bytes: u64,
+    pub(super) bytes: u64,
+    /// The setting from which the size was chosen.
+    max_bytes: u64,
 }
 
 impl Marker {
     fn read(folder: &Path) -> Option<Self> {
         let text = fs::read_to_string(folder.join(MARKER_FILE)).ok()?;
-        let (store, bytes) = text.split_once(' ')?;
+        let mut fields = text.split(' ');
         Some(Self {
-            store: u128::from_str_radix(store, 16).ok()?,
-            bytes: bytes.parse().ok()?,
+            store: u128::from_str_radix(fields.next()?, 16).ok()?,
+            bytes: fields.next()?.parse().ok()?,
+            max_bytes: fields.next()?.parse().ok()?,
         })
     }
 
     fn write(self, folder: &Path) -> io::Result<()> {
-        let text = format!("{:032x} {}", self.store, self.bytes);
+        let text = format!("{:032x} {} {}", self.store, self.bytes, self.max_bytes);
         fs::write(folder.join(MARKER_FILE), text)
+    }
+
+    /// Whether a cache of this marker may stand for one of `wanted`. Another size would discard its contents, and the size that a
+    /// server gets depends on the order of the starts.
+    fn can_replace(self, wanted: Self) -> bool {
+        self.store == wanted.store
+            && self.max_bytes == wanted.max_bytes
+            && self.bytes.max(wanted.bytes) <= 2 * self.bytes.min(wanted.bytes)
     }
 }
 
@@ -80,9 +92,8 @@ pub(super) fn take(pool: &Path, store: u128, max_bytes: u64) -> Result<PoolFolde
     let (path, lock) = match unused_folders.into_iter().next() {
         Some(folder) => folder,
         None => {
-            let mut paths = (0..u32::MAX).map(|number| pool.join(number.to_string()));
-            let path = paths.find(|path| !path.exists());
-            let path = path.ok_or_else(|| unfit(&"all numbers are taken"))?;
+            let new_folder = tempfile::Builder::new().prefix("cache-").tempdir_in(pool);
+            let path = new_folder.map_err(|error| unfit(&error))?.keep();
             let lock = lock(&path)?;
             (path, lock)
         }
@@ -96,12 +107,30 @@ pub(super) fn take(pool: &Path, store: u128, max_bytes: u64) -> Result<PoolFolde
             free_bytes >> 20
         )));
     };
-    let marker = Marker { store, bytes };
-    if Marker::read(&path) != Some(marker) {
-        let renewal = empty(&path).and_then(|()| marker.write(&path));
-        renewal.map_err(|error| unfit(&error))?;
-    }
-    Ok(PoolFolder { path, bytes, lock })
+    let wanted = Marker {
+        store,
+        bytes,
+        max_bytes,
+    };
+    let marker = match Marker::read(&path) {
+        Some(marker) if marker.can_replace(wanted) => marker,
+        _ => {
+            let renewal = empty(&path).and_then(|()| wanted.write(&path));
+            renewal.map_err(|error| unfit(&error))?;
+            wanted
+        }
+    };
+    Ok(PoolFolder { path, marker, lock })
+}
+
+/// Creates a server's folder again after someone has deleted it, and returns the new lock.
+pub(super) fn restore(folder: &Path, marker: Marker) -> io::Result<File> {
+    let pool = folder.parent().unwrap_or(folder);
+    create_private(pool)?;
+    let _pool_lock = lock_pool(pool)?;
+    let lock = lock(folder).map_err(io::Error::other)?;
+    marker.write(folder)?;
+    Ok(lock)
 }
 
 /// Empties the unused folders that hold the same store as `own_folder`. No server might ever open them again and see an erasure.
@@ -180,6 +209,28 @@ mod tests {
     use super::*;
 
     const GIB: u64 = 1 << 30;
+
+    #[test]
+    fn cache_keeps_its_size_unless_the_setting_or_the_free_space_has_changed_much() {
+        let marker = |store, bytes, max_bytes| Marker {
+            store,
+            bytes: bytes * GIB,
+            max_bytes: max_bytes * GIB,
+        };
+        let kept = marker(1, 4, 10);
+        assert!(
+            [2, 4, 8]
+                .iter()
+                .all(|bytes| kept.can_replace(marker(1, *bytes, 10)))
+        );
+        let others = [
+            marker(1, 1, 10),
+            marker(1, 10, 10),
+            marker(1, 4, 20),
+            marker(2, 4, 10),
+        ];
+        assert!(!others.iter().any(|wanted| kept.can_replace(*wanted)));
+    }
 
     #[test]
     fn caches_of_any_number_of_servers_leave_half_of_the_free_space() {

@@ -15,9 +15,9 @@ use foyer::{Code, Load};
 use futures::FutureExt;
 
 use super::PartKey;
-use super::default_folder::{self, PoolFolder};
+use super::default_folder::{self, Marker, PoolFolder};
 use super::disk::{ClearStamp, Disk, StoredPart};
-use super::folder_lock::{lock, unusable_folder_error};
+use super::folder_lock::{LOCK_FILE, lock, unusable_folder_error};
 use super::partition::{Layout, Partition};
 use crate::boxed;
 use crate::error::{Error, Result};
@@ -54,7 +54,9 @@ pub struct CacheFolder {
     /// The tasks that watch the partitions, which end when this is dropped.
     _supervisors: Tasks,
     /// Held while the directory is in use.
-    _lock: File,
+    lock: Mutex<File>,
+    /// The marker, if the directory is in a pool.
+    marker: Option<Marker>,
 }
 
 impl CacheFolder {
@@ -62,15 +64,15 @@ impl CacheFolder {
     ///
     /// Errors: `Unavailable` if another server uses it or it is not writable.
     pub async fn open(path: &Path, bytes: u64) -> Result<Self> {
-        Self::open_locked(path, bytes, lock(path)?).await
+        Self::open_locked(path, bytes, lock(path)?, None).await
     }
 
     /// Opens a cache of at most `max_bytes` in a folder below `pool`, which servers of any store may share. `store` identifies the store.
     ///
     /// Errors: `Unavailable` if the pool is not writable, not on a local disk, or short of space.
     pub async fn open_in_pool(pool: &Path, store: u128, max_bytes: u64) -> Result<Self> {
-        let PoolFolder { path, bytes, lock } = default_folder::take(pool, store, max_bytes)?;
-        Self::open_locked(&path, bytes, lock).await
+        let PoolFolder { path, marker, lock } = default_folder::take(pool, store, max_bytes)?;
+        Self::open_locked(&path, marker.bytes, lock, Some(marker)).await
     }
 
     /// The directory.
@@ -79,7 +81,12 @@ impl CacheFolder {
     }
 
     #[boxed]
-    async fn open_locked(path: &Path, bytes: u64, lock: File) -> Result<Self> {
+    async fn open_locked(
+        path: &Path,
+        bytes: u64,
+        lock: File,
+        marker: Option<Marker>,
+    ) -> Result<Self> {
         let share_bytes = bytes / PARTITION_DIVISOR;
         let supervisors = Tasks::default();
         let partition = async |name, bytes, buffer_bytes| {
@@ -104,8 +111,22 @@ impl CacheFolder {
             bytes,
             stamp: Mutex::new(read_stamp(path).await.unwrap_or_default()),
             _supervisors: supervisors,
-            _lock: lock,
+            lock: Mutex::new(lock),
+            marker,
         })
+    }
+
+    /// Creates and locks the directory again if it was deleted. A clearing would otherwise leave it open to other users and servers.
+    fn restore_if_deleted(&self) -> Result<()> {
+        if self.path.join(LOCK_FILE).exists() {
+            return Ok(());
+        }
+        *self.lock.lock() = match self.marker {
+            Some(marker) => default_folder::restore(&self.path, marker)
+                .map_err(|error| unusable_folder_error(&self.path, &error))?,
+            None => lock(&self.path)?,
+        };
+        Ok(())
     }
 
     /// Returns the partition that may contain a part.
@@ -161,6 +182,7 @@ impl Disk for CacheFolder {
     }
 
     async fn clear(&self, stamp: ClearStamp) -> Result<()> {
+        self.restore_if_deleted()?;
         for partition in [&self.sources, &self.small_parts, &self.other_parts] {
             let outcome = partition.clear().await;
             outcome.map_err(|error| unusable_folder_error(&self.path, &error))?;

@@ -152,7 +152,7 @@ impl BlockCache {
     /// Reads and caches ascending ranges that have their own checksums, and so need not be fetched in whole blocks.
     /// Ranges that the page cache holds evict nothing from memory: few are read twice, and caching one costs more than reading it.
     ///
-    /// `sums` returns the crc32c of the uncached ranges, given their indexes in `ranges`, and runs concurrently with
+    /// `gap_bytes` comes from the [`rule`](Self::rule). `sums` returns the crc32c of the uncached ranges, given their indexes in `ranges`, and runs concurrently with
     /// the fetch. A mismatch falls back to [`BlockCache::read`], which detects corruption.
     ///
     /// Errors: those of [`BlockCache::read`] and `sums`. Cancel safe.
@@ -160,6 +160,7 @@ impl BlockCache {
         &self,
         file: &CachedFile,
         ranges: &[Range<u64>],
+        gap_bytes: u64,
         sums: impl FnOnce(Vec<usize>) -> F,
     ) -> Result<Vec<Bytes>>
     where
@@ -178,7 +179,6 @@ impl BlockCache {
         self.0.metrics.observe_read(n_hits, 0, misses.len());
         if !misses.is_empty() {
             let missing_ranges = select(ranges, &misses);
-            let gap_bytes = self.0.rule.gap_bytes(file.bytes);
             let requests =
                 fetch::scattered_ranges(&self.0, file, &missing_ranges, gap_bytes, Admission::Keep);
             let (sums, fetched) = try_join(sums(misses.clone()), requests).await?;

@@ -97,6 +97,25 @@ impl ReadRule {
         }
     }
 
+    /// Like [`Self::gap_bytes`], for ascending ranges that a query awaits in every segment at once. Spans the narrowest gaps, while
+    /// together they are worth half a request.
+    pub fn sparing_gap_bytes(self, ranges: &[Range<u64>]) -> u64 {
+        let price_bytes = self
+            .request_price_bytes
+            .unwrap_or(limits::REQUEST_PRICE_BYTES);
+        let mut gaps: Vec<u64> = (ranges.windows(2))
+            .map(|pair| pair[1].start.saturating_sub(pair[0].end))
+            .filter(|gap| *gap <= WIDE_GAP_BYTES)
+            .collect();
+        gaps.sort_unstable();
+        let mut n_bytes = 0;
+        let fitting = gaps.chunk_by(|a, b| a == b).take_while(|equal_gaps| {
+            n_bytes += equal_gaps.iter().sum::<u64>();
+            n_bytes <= price_bytes / 2
+        });
+        fitting.last().map_or(0, |equal_gaps| equal_gaps[0])
+    }
+
     pub(super) fn narrow_gap_bytes(self) -> u64 {
         NARROW_GAP_BYTES.min(self.request_price_bytes.unwrap_or(u64::MAX))
     }
@@ -138,6 +157,17 @@ mod tests {
         let ends = [0..1, 100 << 10..101 << 10, MIB..MIB + 1];
         let n_requests = |file_bytes| remote(MIB).requests(file_bytes, &ends).len();
         assert_eq!([2 * MIB, 31 * MIB, 32 * MIB].map(n_requests), [1, 2, 3]);
+    }
+
+    #[test]
+    fn sparing_read_spans_only_the_gaps_that_are_together_worth_half_a_request() {
+        let mut end = 0;
+        let ranges = [1, 100, 100, 100, 100, 120, 120].map(|gap_kib| {
+            end += (gap_kib << 10) + 1;
+            end - 1..end
+        });
+        assert_eq!(remote(MIB).sparing_gap_bytes(&ranges), 100 << 10);
+        assert_eq!(remote(MIB / 2).sparing_gap_bytes(&ranges), 0);
     }
 
     #[test]

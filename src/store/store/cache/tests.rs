@@ -560,6 +560,6 @@ async fn checksummed_read_may_span_more_blocks_than_the_read_limit() {
     let pieces = (0..N_BLOCKS).map(|block| block * BLOCK..block * BLOCK + 16);
     let pieces: Vec<Range<u64>> = pieces.collect();
     let sums = async |absent: Vec<usize>| Ok(vec![crc32c::crc32c(&[0; 16]); absent.len()]);
-    let read = cache.read_checksummed(&file, &pieces, sums).await;
+    let read = cache.read_checksummed(&file, &pieces, 0, sums).await;
     assert_eq!(read.expect("all of them").len(), pieces.len());
 }

@@ -41,11 +41,17 @@ async fn servers_get_folders_of_their_own_and_find_them_again() {
     let restarted = open(&pool, 2).await;
     assert_eq!(restarted.path(), paths[1]);
     assert!(!misses(&restarted).await);
+    assert_private(&pool);
+}
+
+fn assert_private(pool: &Path) {
+    let metadata = pool.metadata().expect("the pool");
+    assert!(metadata.is_dir());
     #[cfg(unix)]
-    {
-        let mode = std::os::unix::fs::MetadataExt::mode(&pool.metadata().expect("the pool"));
-        assert_eq!(mode & 0o777, 0o700);
-    }
+    assert_eq!(
+        std::os::unix::fs::MetadataExt::mode(&metadata) & 0o777,
+        0o700
+    );
 }
 
 #[tokio::test]
@@ -84,6 +90,34 @@ async fn clearing_also_empties_the_folders_that_stopped_servers_of_the_store_hav
     let other_store = open(pool, 2).await;
     assert!(!misses(&other_store).await);
     assert!(misses(&open(pool, 1).await).await);
+}
+
+#[tokio::test]
+async fn deleted_folder_comes_back_private_and_locked_and_is_never_given_to_another_server() {
+    let home = home();
+    let pool = home.path().join("pool");
+    for is_followed in [false, true] {
+        let first = open(&pool, 1).await;
+        std::fs::remove_dir_all(&pool).expect("the pool is deleted");
+        if is_followed {
+            assert_ne!(open(&pool, 2).await.path(), first.path());
+        }
+        let clearing = first.clear(ClearStamp::default()).await;
+        clearing.expect("the cache is emptied");
+        assert!(misses(&first).await);
+        assert_private(&pool);
+        let path = first.path().to_owned();
+        let second = open(&pool, 1).await;
+        assert_ne!(second.path(), path);
+        drop(first);
+        let clearing = second.clear(ClearStamp::default()).await;
+        clearing.expect("the cache is emptied");
+        assert_eq!(
+            path.read_dir().expect("a folder").count(),
+            1,
+            "only the lock is left"
+        );
+    }
 }
 
 #[tokio::test]

@@ -50,7 +50,10 @@ impl Setup {
         let [first, second, third] = [0, 2_000, 4_000].map(|offset| self.piece(start + offset));
         let sums = async |_| Ok(vec![first.checksum]);
         let ranges = std::slice::from_ref(&first.range);
-        let read = self.cache.read_checksummed(&self.file, ranges, sums).await;
+        let read = self
+            .cache
+            .read_checksummed(&self.file, ranges, 0, sums)
+            .await;
         assert_eq!(read.expect("a piece"), [self.slice(first.range.clone())]);
         let pieces = std::slice::from_ref(&second);
         let file = self.file_without_sums();
