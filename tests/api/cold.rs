@@ -130,7 +130,7 @@ async fn cold_query_takes_four_round_trips_or_among_small_files_three_and_a_warm
         // Waves: the name; the state and segment index; the data, in parallel with the freshness proof. Candidate vectors are
         // scattered, so each may need its own request.
         for (kind, app, waves, gets) in [
-            ("cold", &piecewise, 4, 18),
+            ("cold", &piecewise, 4, 20),
             ("warm", &piecewise, 1, 1),
             ("cold, small files", &whole, 3, 7),
             ("warm, small files", &whole, 1, 1),

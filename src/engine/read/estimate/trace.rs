@@ -11,6 +11,10 @@ use crate::segment::{CachedSegment, SegmentReader};
 use crate::types::NamespaceSchema;
 use crate::types::limits::FILE_BLOCK_BYTES;
 
+/// The size as which a larger file counts for all reads but those of single vectors. With narrow gaps, the stand-ins for pages would
+/// make several times the requests of real pages.
+const MEDIUM_FILE_BYTES: u64 = 16 << 20;
+
 /// A step of a query that waits for the one before. Each with a request is a wave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
@@ -200,6 +204,11 @@ impl<'a> Trace<'a> {
                 .extend(blocks.map(|block| (is_in_documents, block)));
             return self.count(stage, file_bytes);
         }
+        let file_bytes = if unit == Unit::Bytes && is_in_documents {
+            file_bytes
+        } else {
+            file_bytes.min(MEDIUM_FILE_BYTES)
+        };
         for request in rule.requests(file_bytes, &absent_ranges) {
             self.count(
                 stage,
