@@ -18,7 +18,7 @@ use crate::write::expiry;
 
 /// The time after the end of its history from which a log that stands still counts as collected, milliseconds.
 const SETTLED_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
-/// Sweeps for each one that still collects such a namespace, since its branches may have released files.
+/// A settled namespace is still collected by one sweep in this many, since its branches may have released files.
 const SWEEPS_PER_SETTLED_COLLECTION: u128 = 16;
 
 /// The in-memory flush status of an open namespace.

@@ -85,7 +85,7 @@ impl Namespace {
     /// Returns the view's flushed seq if its tail is to be flushed by age.
     ///
     /// On a remote store, a flush takes about ten writes. So a tail stays in the log while opening it costs much less than that, unless
-    /// `flush.age` promises a flush. A node that scales to zero opens its namespaces too often.
+    /// `flush.age` promises a flush. On a node that scales to zero every tail is due, since each start reads the tail again.
     pub(crate) fn flushed_seq_if_due(&self, view: &View) -> Option<WalSeq> {
         let flushed_seq = flushed_seq_if_dirty(view)?;
         let options = &self.shared.options;

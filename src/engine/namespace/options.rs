@@ -130,7 +130,7 @@ pub struct RemoteOptions {
 }
 
 impl EngineOptions {
-    /// The age at which a tail that awaits a flush gets it, in milliseconds.
+    /// The age at which a tail that awaits a flush is flushed, in milliseconds.
     pub(crate) fn flush_delay_ms(&self) -> u64 {
         flush_delay_ms(self.flush_age_ms)
     }

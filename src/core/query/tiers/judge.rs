@@ -168,7 +168,8 @@ impl<'a> Judge<'a> {
         };
         for hits in hits.chunk_by(|a, b| a.field == b.field) {
             let number = hits[0].field as usize;
-            let (field, n_tokens) = (&self.tiers.roles[number], self.fields[number].length(row));
+            let field = &self.tiers.roles[number];
+            let n_tokens = self.fields[number].length(row);
             let tokens = || hits.chunk_by(|a, b| a.position == b.position);
             // One of many tags says less about a row than its whole title.
             let is_one_text = !field.is_list || hits.iter().all(|hit| hit.position < POSITION_GAP);

@@ -11,8 +11,8 @@ use crate::segment::{CachedSegment, SegmentReader};
 use crate::types::NamespaceSchema;
 use crate::types::limits::FILE_BLOCK_BYTES;
 
-/// The size as which a larger file counts for all reads but those of single vectors. With narrow gaps, the stand-ins for pages would
-/// make several times the requests of real pages.
+/// Except for single vectors, reads of a larger file are joined as in a file of this size, across wide gaps. With the narrow gaps of a
+/// large file, the estimate for a sparse query was three times its real requests.
 const MEDIUM_FILE_BYTES: u64 = 16 << 20;
 
 /// A step of a query that waits for the one before. Each with a request is a wave.

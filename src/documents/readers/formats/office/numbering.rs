@@ -162,8 +162,10 @@ impl ParagraphCounter {
         let lineage = Vec::from_iter(std::iter::successors(Some(&own), base).take(STYLE_DEPTH_MAX));
         let list_id = lineage
             .iter()
-            .find_map(|properties| properties.list.clone())
-            .filter(|_| !is_removed)?;
+            .find_map(|properties| properties.list.clone())?;
+        if is_removed {
+            return None;
+        }
         let definition = self.definition_of(&list_id)?;
         let mut levels = self.definitions.get(&definition)?.clone();
         let of_style = levels
@@ -182,7 +184,10 @@ impl ParagraphCounter {
                 .into_iter()
                 .filter(|(_, level)| !level.format.is_empty()),
         );
-        let level = levels.get(&depth).filter(|_| depth < LEVELS)?;
+        if depth >= LEVELS {
+            return None;
+        }
+        let level = levels.get(&depth)?;
         let counters = self.counters.entry(definition).or_default();
         let next = counters[depth].map_or(level.start, |last| last.saturating_add(1));
         counters[depth] = Some(list.restarts.remove(&depth).unwrap_or(next));

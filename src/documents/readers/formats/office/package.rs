@@ -38,7 +38,11 @@ fn relationships_name(part: &str) -> String {
 
 /// The name of the part that `target` leads to from `part`.
 fn resolve(part: &str, target: &str) -> String {
-    let mut names = Vec::from_iter(part.split('/').filter(|_| !target.starts_with('/')));
+    let mut names = if target.starts_with('/') {
+        Vec::new()
+    } else {
+        Vec::from_iter(part.split('/'))
+    };
     names.pop();
     for name in target.split('/') {
         match name {

@@ -34,7 +34,8 @@ impl Vocabulary {
         for text in texts {
             let mut parts = Vec::from_iter(text.split(BREAK));
             for index in 1..parts.len() {
-                let (before, after) = (parts[index - 1], parts[index]);
+                let before = parts[index - 1];
+                let after = parts[index];
                 if let Some((head, tail)) = halves(before, after) {
                     broken_words.push([head, tail].concat().to_lowercase());
                     parts[index - 1] = &before[..before.len() - head.len()];
