@@ -29,6 +29,8 @@ pub(crate) struct Contents {
     pub(crate) embeddings: Embeddings,
     /// The attributes that may hold the vectors of an ended embedding.
     pub(crate) plain_vectors: BTreeSet<&'static str>,
+    /// The documents that were written since an embedding ended. A write may have removed a vector and changed no other field.
+    pub(super) rewritten: BTreeSet<u64>,
     /// Whether a backfill may be unfinished.
     pub(super) may_lack_vectors: bool,
 }
@@ -57,6 +59,9 @@ impl Contents {
 
     pub(super) fn set(&mut self, id: u64, version: Option<Fields>) {
         self.purgeable.remove(&id);
+        if !self.plain_vectors.is_empty() {
+            self.rewritten.insert(id);
+        }
         match version {
             Some(fields) => self.documents.insert(id, fields),
             None => self.documents.remove(&id),

@@ -58,6 +58,8 @@ struct Comparison {
     unfinished: Vec<(Documents, bool)>,
     ours: Documents,
     theirs: Documents,
+    /// The documents whose plain vectors, which the model does not hold, may have changed on either side.
+    rewritten: BTreeSet<u64>,
 }
 
 impl Comparison {
@@ -119,6 +121,9 @@ impl Comparison {
         if !received.clone().any(|(_, is_written)| *is_written) {
             resolutions.push(against(&self.base));
         }
+        if self.rewritten.contains(&id) {
+            resolutions.push(Resolution::Conflict);
+        }
         resolutions.dedup();
         resolutions
     }
@@ -168,6 +173,7 @@ impl Namespace {
             ),
             ours: self.contents.visible(moment),
             theirs: head.visible(moment),
+            rewritten: &self.contents.rewritten | &head.rewritten,
         };
         let states = comparison.unfinished.iter().map(|(documents, _)| documents);
         let states = states.chain([&comparison.base, &comparison.theirs]);
