@@ -142,9 +142,7 @@ pub(super) fn consider_flush_on_read(namespace: &Arc<Namespace>, view: &View) {
 
 /// Requests a size-based flush unless one is pending. Respects the backoff.
 pub(crate) fn flush_soon(namespace: &Arc<Namespace>) {
-    if !namespace.flusher.is_requested.swap(true, Ordering::AcqRel) {
-        flush_after(namespace, 0, |flusher| &flusher.is_requested);
-    }
+    flush_after(namespace, Timer::Size, 0);
 }
 
 /// Records the outcome of a flush.
@@ -166,54 +164,52 @@ fn record_flush(namespace: &Namespace, flush_result: &Result<FlushOutcome>) {
 
 /// Schedules an age-based flush unless one is pending.
 fn flush_by_age(namespace: &Arc<Namespace>) {
-    if !namespace.flusher.has_age_timer.swap(true, Ordering::AcqRel) {
-        flush_after(
-            namespace,
-            namespace.shared.options.flush_delay_ms(),
-            |flusher| &flusher.has_age_timer,
-        );
-    }
+    let delay_ms = namespace.shared.options.flush_delay_ms();
+    flush_after(namespace, Timer::Age, delay_ms);
 }
 
 /// Schedules an early flush for a client polling the index status. Many clients wait for an up-to-date index before
 /// they search.
 pub(crate) fn flush_for_status_poll(namespace: &Arc<Namespace>) {
-    if namespace
-        .flusher
-        .has_status_timer
-        .swap(true, Ordering::AcqRel)
-    {
-        return;
-    }
     let wait_ms = match namespace.flusher.flushed_ms.load(Ordering::Relaxed) {
         0 => STATUS_FLUSH_DELAY_MS,
         flushed_ms => (flushed_ms + STATUS_FLUSH_INTERVAL_MS)
             .saturating_sub(namespace.shared.clock.monotonic_ms())
             .max(STATUS_FLUSH_DELAY_MS),
     };
-    flush_after(namespace, wait_ms, |flusher| &flusher.has_status_timer);
-    // A small tail does not keep its namespace open, and the timer would end with the handle.
-    if namespace.shared.works_in_background() {
-        let handle = Arc::clone(namespace);
-        namespace.shared.tasks.spawn_background(async move {
-            let wait = sleep_ms(wait_ms + STATUS_FLUSH_DELAY_MS);
-            handle.shared.shutdown.unless_triggered(wait).await;
-        });
+    flush_after(namespace, Timer::StatusPoll, wait_ms);
+}
+
+/// The reason for a delayed flush. A namespace has at most one timer for each reason.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Timer {
+    Size,
+    Age,
+    StatusPoll,
+}
+
+impl Timer {
+    fn pending_flag(self, flusher: &Flusher) -> &AtomicBool {
+        match self {
+            Self::Size => &flusher.is_requested,
+            Self::Age => &flusher.has_age_timer,
+            Self::StatusPoll => &flusher.has_status_timer,
+        }
     }
 }
 
-/// Clears the pending flag and starts a background flush after a delay.
-fn flush_after(
-    namespace: &Arc<Namespace>,
-    after_ms: u64,
-    pending_flag: fn(&Flusher) -> &AtomicBool,
-) {
-    if !namespace.shared.works_in_background() {
+/// Starts a background flush after a delay, unless the timer is pending.
+fn flush_after(namespace: &Arc<Namespace>, timer: Timer, after_ms: u64) {
+    let pending_flag = timer.pending_flag(&namespace.flusher);
+    if pending_flag.swap(true, Ordering::AcqRel) || !namespace.shared.works_in_background() {
         return;
     }
     let handle = Arc::downgrade(namespace);
+    // A small tail does not keep its namespace open, and nothing but the poll asks for its flush.
+    let open_handle = (timer == Timer::StatusPoll).then(|| Arc::clone(namespace));
     let shutdown = namespace.shared.shutdown.clone();
     namespace.shared.tasks.spawn_background(async move {
+        let _open_handle = open_handle;
         let mut wait_ms = after_ms;
         loop {
             if wait_ms > 0 {
@@ -230,7 +226,8 @@ fn flush_after(
             let now = namespace.shared.clock.monotonic_ms();
             wait_ms = namespace.flusher.backoff.remaining_ms(now);
             if wait_ms == 0 {
-                pending_flag(&namespace.flusher).store(false, Ordering::Release);
+                let pending_flag = timer.pending_flag(&namespace.flusher);
+                pending_flag.store(false, Ordering::Release);
                 return flush_in_background(&namespace).await;
             }
         }
