@@ -210,6 +210,49 @@ async fn flush_for_a_poll_of_the_index_status_keeps_its_namespace_open() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sweeps_rarely_list_a_settled_namespace_but_collect_the_files_of_its_deleted_branch() {
+    const SWEEPS: u64 = 160;
+    let store = RemoteStore::new();
+    let server = Server::new(&store, 1, 0);
+    let engine = &server.engine;
+    let branch = NamespaceName::parse("branch").expect("a name");
+    for is_first in [true, false] {
+        server.write(1).await;
+        engine.compact(&name(), false).await.expect("a merge");
+        if is_first {
+            let history = engine.history();
+            history.branch(&branch, &name()).await.expect("a branch");
+        }
+    }
+    let lists_of_sweeps = async |n_sweeps: u64| {
+        let n_lists_before = server.requests.snapshot().list;
+        for _ in 0..n_sweeps {
+            let tail = engine.jobs().find_unflushed(&name()).await;
+            assert!(tail.expect("a sweep").is_none());
+            sleep_ms(24 * HOUR_MS).await;
+        }
+        server.requests.snapshot().list - n_lists_before
+    };
+    let n_early_lists = lists_of_sweeps(1).await;
+    lists_of_sweeps(30).await;
+    let n_settled_lists = lists_of_sweeps(SWEEPS).await;
+    assert!(
+        n_settled_lists <= n_early_lists * SWEEPS / 8,
+        "{n_settled_lists} LISTs, and {n_early_lists} in the first sweep"
+    );
+    assert_eq!(store.n_objects(".parquet").await, 2);
+
+    engine.purge(&branch).await.expect("a purge");
+    for _ in 0..4 {
+        sleep_ms(24 * HOUR_MS).await;
+        engine.admin().reap(false).await.expect("a round");
+    }
+    lists_of_sweeps(SWEEPS).await;
+    assert_eq!(store.n_objects(".parquet").await, 1);
+    assert_eq!(rows(engine).await, [(1, 2_000)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn tail_whose_flush_pays_is_flushed_by_another_server_after_a_crash() {
     let store = RemoteStore::new();
     let other = Server::new(&store, 2, 0);
