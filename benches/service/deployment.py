@@ -88,6 +88,8 @@ class Deployment:
         with connected(server, 4) as connections:
             throughput(connections, itertools.cycle(bodies), WARMUP_SECONDS)
         wait_idle(server.process, server.claimed)
+        # The warm-up has filled the disk cache. The kernel would write those pages during the first state.
+        os.sync()
 
 
 @contextlib.contextmanager
