@@ -125,7 +125,8 @@ async fn cache_segment(
                 return Ok(());
             };
             let part = contents.slice(start..contents.len().min(start + COPY_STEP_BYTES));
-            shared.cache.take_blocks(&cached_file, start as u64, &part);
+            let cache = &shared.cache;
+            cache.take_written_blocks(&cached_file, start as u64, &part);
             drop(clearing_lock);
             tokio::task::yield_now().await;
         }

@@ -286,9 +286,13 @@ impl Leaves {
             .boxed()
     }
 
-    pub(super) async fn read_all(&self, compute: &ComputePool) -> Result<ResidentLeaves> {
+    pub(super) async fn read_all(
+        &self,
+        compute: &ComputePool,
+        admission: Admission,
+    ) -> Result<ResidentLeaves> {
         let mut bytes = Vec::with_capacity(self.index.leaf_bytes() as usize);
-        let mut runs = self.runs(|_| true, u64::MAX, Admission::Spare);
+        let mut runs = self.runs(|_| true, u64::MAX, admission);
         while let Some(run) = runs.try_next().await? {
             run.iter()
                 .for_each(|(_, leaf)| bytes.extend_from_slice(leaf));

@@ -393,16 +393,23 @@ impl VectorIndexReader {
 
     /// Like `load_leaves`, whether or not it is due. Returns whether they are resident.
     pub(crate) async fn make_resident(&self) -> Result<bool> {
-        self.keep_resident(self.open().await?.leaves).await
+        let leaves = self.open().await?.leaves;
+        self.keep_resident(leaves, Admission::Spare).await
     }
 
     /// Like `make_resident`, for an index that is not committed yet, and so has no members to open.
+    ///
+    /// The leaves stay off the disk, like a large new segment: beside steady writes, the next append replaces them within minutes.
     pub(crate) async fn make_resident_ahead(&self) -> Result<bool> {
-        self.keep_resident(self.open_directory().await?.0.clone())
-            .await
+        let leaves = self.open_leaves().await?;
+        self.keep_resident(leaves, Admission::Bypass).await
     }
 
-    async fn keep_resident(&self, leaves: Option<Arc<Leaves>>) -> Result<bool> {
+    async fn keep_resident(
+        &self,
+        leaves: Option<Arc<Leaves>>,
+        admission: Admission,
+    ) -> Result<bool> {
         let Some(leaves) = leaves else {
             return Ok(false);
         };
@@ -411,7 +418,7 @@ impl VectorIndexReader {
         if n_bytes <= cache.codes_room_bytes() && self.resident_leaves().is_none() {
             let all_groups = leaves.tree().into_iter().flat_map(|tree| 0..tree.groups());
             self.load_pages(&leaves, all_groups.collect()).await?;
-            let resident = Arc::new(leaves.read_all(compute).await?);
+            let resident = Arc::new(leaves.read_all(compute, admission).await?);
             cache.keep_codes(&self.leaves_key(), resident, n_bytes);
         }
         Ok(self.resident_leaves().is_some())

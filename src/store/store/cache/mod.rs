@@ -281,10 +281,25 @@ impl BlockCache {
 
     /// Caches the complete, valid blocks in bytes that were read elsewhere.
     pub fn take_blocks(&self, file: &CachedFile, start: u64, bytes: &Bytes) {
+        self.insert_blocks(file, start, bytes, self.0.disk.accepts(&file.path));
+    }
+
+    /// Like [`Self::take_blocks`], for a file that this server has just written.
+    ///
+    /// Only a small file goes to the disk too. Beside heavy writes, merges replace most larger files within seconds, and copying all
+    /// of them would keep the disk busy. A larger file that lasts reaches the disk when it is fetched.
+    pub fn take_written_blocks(&self, file: &CachedFile, start: u64, bytes: &Bytes) {
+        let goes_to_disk = self.0.rule.is_small(file.bytes) && self.0.disk.accepts(&file.path);
+        self.insert_blocks(file, start, bytes, goes_to_disk);
+    }
+
+    fn insert_blocks(&self, file: &CachedFile, start: u64, bytes: &Bytes, goes_to_disk: bool) {
         for (block_number, block) in fetch::blocks_in(file, start, bytes) {
             let key = file.key(block_number);
             if !self.0.memory.contains(&key) {
-                self.0.disk.put_of(file, key, &block);
+                if goes_to_disk {
+                    self.0.disk.put(key, &block);
+                }
                 self.0.memory.insert(key, block);
             }
         }

@@ -134,9 +134,8 @@ impl BlockCache {
         } else {
             let fetched_pieces = self.read_spare(file, &select(ranges, &misses)).await?;
             for (index, piece) in misses.into_iter().zip(fetched_pieces) {
-                let piece = Bytes::copy_from_slice(&piece);
-                self.admit(file, &ranges[index], &piece, Admission::Keep, n_clearings);
-                pieces[index] = Some(piece);
+                let key = key(file, &ranges[index]);
+                pieces[index] = Some(self.keep_in_memory(key, &piece, n_clearings));
             }
             self.observe_used_bytes();
         }
@@ -304,12 +303,14 @@ impl BlockCache {
         }
     }
 
-    /// Like [`Self::admit`], for a copy of a piece whose blocks are on the disk.
-    fn keep_in_memory(&self, key: PartKey, piece: &[u8], n_clearings: u64) {
+    /// Like [`Self::admit`], for a piece that was cut from cached blocks, which the disk need not hold twice. Returns the copy.
+    fn keep_in_memory(&self, key: PartKey, piece: &[u8], n_clearings: u64) -> Bytes {
+        let copy = Bytes::copy_from_slice(piece);
         let clearing_lock = self.0.n_clearings.read();
         if *clearing_lock == n_clearings {
-            self.0.memory.insert(key, Bytes::copy_from_slice(piece));
+            self.0.memory.insert(key, copy.clone());
         }
+        copy
     }
 
     /// Updates the gauge, which locks every shard.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::super::{Admission, CacheFolder, CacheLimits, Disk, PartKey, StoredPart};
+use super::super::{Admission, CacheFolder, CacheLimits, ClearStamp, Disk, PartKey, StoredPart};
 use super::{BLOCK, BYTES, Setup};
 use crate::error::ErrorKind;
 use crate::store::count::RequestCounter;
@@ -38,6 +38,10 @@ impl TestDisk {
             fault: Mutex::new(fault),
             parts: Mutex::default(),
         })
+    }
+
+    pub(super) fn n_parts(&self) -> u64 {
+        self.parts.lock().len() as u64
     }
 }
 
@@ -73,6 +77,11 @@ impl Disk for TestDisk {
             }
         }
         Some(part)
+    }
+
+    async fn clear(&self, _stamp: ClearStamp) -> crate::error::Result<()> {
+        self.parts.lock().clear();
+        Ok(())
     }
 
     fn put(&self, key: PartKey, part: StoredPart) {

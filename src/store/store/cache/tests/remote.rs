@@ -186,6 +186,62 @@ async fn file_is_not_fetched_whole_without_room() {
 }
 
 #[tokio::test]
+async fn written_file_is_cached_in_memory_and_goes_to_the_disk_only_if_it_is_small() {
+    for (file_bytes, n_parts) in [(2 * MIB, 2 * MIB / BLOCK), (3 * MIB, 0)] {
+        let disk = TestDisk::new(Fault::None);
+        let setup = remote(file_bytes, 64 * MIB, Some(Arc::clone(&disk))).await;
+        (setup.cache).take_written_blocks(&setup.file, 0, &setup.content);
+        let read = setup.read(0..file_bytes).await;
+        assert_eq!(read.expect("the whole file"), setup.content);
+        assert_eq!((setup.gets(), disk.n_parts()), (0, n_parts));
+    }
+}
+
+#[tokio::test]
+async fn pieces_of_blocks_on_the_disk_are_not_written_again() {
+    let disk = TestDisk::new(Fault::None);
+    let setup = remote(MIB, 64 * MIB, Some(Arc::clone(&disk))).await;
+    for start in (0..MIB - 5_000).step_by(100_000) {
+        setup.read_in_every_way(start).await;
+    }
+    assert_eq!(disk.n_parts(), MIB / BLOCK);
+}
+
+#[tokio::test]
+async fn neither_a_written_file_nor_a_copy_reaches_a_disk_that_refuses_its_namespace() {
+    for (namespace, n_parts) in [("plain", 2), ("encrypted", 0)] {
+        let disk = TestDisk::new(Fault::None);
+        let setup = remote(BLOCK, 64 * MIB, Some(Arc::clone(&disk))).await;
+        let cache = &setup.cache;
+        cache.restrict_disk(Box::new(|path| !path.starts_with("encrypted")));
+        let written_file = file(&format!("{namespace}/a.idx"), &setup.content);
+        cache.take_written_blocks(&written_file, 0, &setup.content);
+        let place = cache.object_copy(7).await.place;
+        cache.keep_object_copy(place, &format!("{namespace}/slot"), b"text");
+        let copy = cache.object_copy(7).await.bytes;
+        assert_eq!(copy.as_deref(), Some(&b"text"[..]));
+        assert_eq!(disk.n_parts(), n_parts);
+    }
+}
+
+#[tokio::test]
+async fn clearing_removes_copies_and_refuses_one_that_was_fetched_before() {
+    for disk in [None, Some(TestDisk::new(Fault::None))] {
+        let cache = remote(BLOCK, 64 * MIB, disk).await.cache;
+        let early_place = cache.object_copy(1).await.place;
+        let late_place = cache.object_copy(2).await.place;
+        cache.keep_object_copy(early_place, "slot", b"erased");
+        assert!(cache.object_copy(1).await.bytes.is_some());
+        let clearing = cache.clear(ClearStamp::default()).await;
+        clearing.expect("the cache is emptied");
+        cache.keep_object_copy(late_place, "slot", b"erased");
+        for hash in [1, 2] {
+            assert_eq!(cache.object_copy(hash).await.bytes, None);
+        }
+    }
+}
+
+#[tokio::test]
 async fn no_fetch_that_began_before_a_clearing_adds_to_the_cache() {
     let setup = remote(8 * MIB, 64 * MIB, None).await;
     setup.read_a_block_of_each_mebibyte(8).await;
