@@ -8,6 +8,7 @@ use elacsym::store::Bucket;
 use elacsym::store::cache::{CacheFolder, Disk};
 use elacsym::store::count::{CountingLayer, StoreCounts};
 use elacsym::store::object::ObjectBucket;
+use elacsym::types::NamespaceName;
 use serde_json::{Value, json};
 
 use super::app_over;
@@ -114,6 +115,42 @@ async fn new_server_reads_a_small_namespace_once_and_without_a_listing() {
             "{n_rows} rows: {read_bytes} of {stored_bytes} bytes"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_search_in_a_vector_index_fetches_no_index_file_of_a_small_segment_whole() {
+    const SEGMENT_ROWS: u64 = 2_750;
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let writer = Server::new(&bucket, 1, None);
+    for end in (1..=3 * SEGMENT_ROWS / 125).map(|n_writes| 125 * n_writes) {
+        writer.write(end - 125..end).await;
+        if end % SEGMENT_ROWS == 0 {
+            writer.cost("/v1/namespaces/t/flush", json!({})).await;
+        }
+    }
+    let name = NamespaceName::parse("t").expect("a name");
+    writer.engine.compact(&name, true).await.expect("an index");
+    let objects = bucket.list("ns/", None, None).await.expect("a listing");
+    let sizes = |suffix: &str| {
+        let files = objects.iter().filter(|object| object.key.ends_with(suffix));
+        Vec::from_iter(files.map(|object| object.size_bytes))
+    };
+    let segment_sizes = sizes(".idx");
+    let is_small = |n_bytes: &u64| (1 << 20..2 << 20).contains(n_bytes);
+    assert!(segment_sizes.iter().all(is_small), "{segment_sizes:?}");
+    let vector_index_bytes: u64 = sizes(".vix").iter().sum();
+    assert!(segment_sizes.len() == 3 && vector_index_bytes > 0);
+
+    let server = Server::new(&bucket, 2, None);
+    let before = server.store.snapshot();
+    let body = json!({"rank_by": ["vector", "ANN", vector(0)], "limit": 1});
+    ask(&server.app, "POST", "/v2/namespaces/t/query", body).await;
+    let read_bytes = (server.store.snapshot() - before).read_bytes;
+    let segment_bytes: u64 = segment_sizes.iter().sum();
+    assert!(
+        read_bytes < vector_index_bytes + segment_bytes * 2 / 3,
+        "{read_bytes} of {vector_index_bytes} and {segment_sizes:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@ use crate::index::{self, IndexCoverage};
 use crate::lsm::{Segment, State};
 use crate::query::request::{QueryRequest, RankBy, Subquery};
 use crate::segment::VectorIndexReader;
+use crate::store::cache::ReadRule;
 use crate::types::{AttrId, NamespaceSchema};
 
 /// A vector index is probed if at least one of its rows in this many matches. With fewer, a search scans most of its leaves.
@@ -45,6 +46,8 @@ pub(crate) struct Prefetch {
     is_mostly_indexed: bool,
     /// Whether the id filters come with the footers.
     reads_id_filters: bool,
+    /// The size of the index files of all segments.
+    index_bytes: u64,
 }
 
 impl Prefetch {
@@ -98,6 +101,7 @@ impl Prefetch {
         let leads = segments.iter().map(|segment| index_lead(segment));
         self.are_leads_small = leads.sum::<u64>() <= GUESSED_BYTES_MAX;
         self.reads_attributes &= self.are_leads_small;
+        self.index_bytes = segments.iter().map(|segment| segment.index.bytes).sum();
         let n_rows: u64 = segments.iter().map(|segment| segment.rows).sum();
         self.is_mostly_indexed = self.vector_attributes.iter().all(|attribute| {
             let unindexed = segments
@@ -122,13 +126,18 @@ impl Prefetch {
             && (has_unfiltered_search || !self.vector_filters.iter().all(is_passed_over))
     }
 
-    /// The bytes to fetch before a segment's footer.
-    pub(crate) fn lead(&self, segment: &Segment) -> u64 {
-        match (self.needs_lead(segment), self.reads_id_filters) {
+    /// The bytes to fetch before a segment's footer. A query that guesses at no segment's indexes fetches no small file whole, unless
+    /// all are small together.
+    pub(crate) fn lead(&self, segment: &Segment, mut rule: ReadRule) -> u64 {
+        if self.is_mostly_indexed && !self.reads_attributes {
+            rule = rule.for_set(self.index_bytes);
+        }
+        let useful_bytes = match (self.needs_lead(segment), self.reads_id_filters) {
             (true, _) => segment.footer.lead,
             (false, true) => id_filter_lead(segment.rows, segment.footer),
             (false, false) => 0,
-        }
+        };
+        rule.lead_bytes(segment.footer.offset, useful_bytes)
     }
 
     /// Whether the bytes before a segment's footer are of use: its attribute indexes and its own clusters. A broad filter needs

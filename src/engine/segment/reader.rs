@@ -118,16 +118,22 @@ impl SegmentReader {
 
     /// Like [`Self::footer`], but leaves out the attribute indexes and clusters that would come with it from a large remote file.
     pub async fn footer_alone(&self) -> Result<Arc<Footer>> {
-        self.footer_with_lead(0).await
+        self.footer_with_lead(self.lead_bytes(0)).await
     }
 
-    /// Like [`Self::footer`], with only so many of the bytes before it.
+    /// Like [`Self::footer`], with exactly so many of the bytes before it.
     pub async fn footer_with_lead(&self, lead: u64) -> Result<Arc<Footer>> {
         Ok(Arc::clone(&self.open_with_lead(lead).await?.footer))
     }
 
     pub(super) fn open_cached(&self) -> impl Future<Output = Result<Arc<OpenSegment>>> {
-        self.open_with_lead(self.0.segment.footer.lead)
+        self.open_with_lead(self.lead_bytes(self.0.segment.footer.lead))
+    }
+
+    /// The bytes to fetch with the footer, of which a query is likely to need `useful_bytes`.
+    pub(crate) fn lead_bytes(&self, useful_bytes: u64) -> u64 {
+        let rule = self.0.cache.rule();
+        rule.lead_bytes(self.0.segment.footer.offset, useful_bytes)
     }
 
     pub(super) fn open_in_memory(&self) -> Option<Arc<OpenSegment>> {
@@ -362,7 +368,7 @@ impl SegmentReader {
         let bytes = match cached_source {
             Some(cached_source) => cached_source,
             None => {
-                let lead = cache.rule().lead_bytes(location.offset, lead);
+                let lead = lead.min(location.offset);
                 let end = location.offset.saturating_add(location.bytes);
                 let fetched_bytes = self.0.bucket.get_range(path, location.offset - lead..end);
                 let mut bytes = fetched_bytes

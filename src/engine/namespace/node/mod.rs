@@ -318,7 +318,8 @@ impl NodeState {
             }
         }
         for segment in state.segments.iter().take(PREFETCHED_SEGMENTS_MAX) {
-            let (reader, lead) = (self.reader(segment), prefetch.lead(segment));
+            let reader = self.reader(segment);
+            let lead = prefetch.lead(segment, self.cache.rule());
             reads.push(async move { drop(reader.footer_with_lead(lead).await) }.boxed());
         }
         future::join_all(reads).await;

@@ -76,12 +76,11 @@ impl<'a> Trace<'a> {
         let (segment, metadata) = (reader.segment(), reader.cached());
         let is_on_disk = !is_cold && metadata.is_none() && reader.is_on_disk();
         let needs_footer = is_cold || (metadata.is_none() && !is_on_disk);
-        let useful_lead = if is_cold {
-            prefetch.lead(segment)
+        let lead = if is_cold {
+            prefetch.lead(segment, reader.cache().rule())
         } else {
-            segment.footer.lead
+            reader.lead_bytes(segment.footer.lead)
         };
-        let rule = reader.cache().rule();
         let mut trace = Self {
             reader,
             layout: metadata.as_ref().map_or_else(
@@ -91,7 +90,7 @@ impl<'a> Trace<'a> {
             metadata,
             is_cold,
             is_on_disk,
-            lead: needs_footer.then_some(rule.lead_bytes(segment.footer.offset, useful_lead)),
+            lead: needs_footer.then_some(lead),
             blocks: BTreeSet::new(),
             pieces: BTreeSet::new(),
             stages: BTreeSet::new(),

@@ -231,11 +231,12 @@ impl Leaves {
             }
         };
         let pieces: Vec<SummedPiece> = groups.iter().map(piece).collect();
+        let cache = &self.files.cache;
+        let total_bytes = self.page_files.iter().map(|file| file.bytes).sum();
+        let rule = cache.rule().for_set(total_bytes);
         // The tree keeps them in memory.
-        let pages = self
-            .files
-            .cache
-            .read_summed(file, &pieces, Admission::Spare)
+        let pages = cache
+            .read_summed_by(rule, file, &pieces, Admission::Spare)
             .await?;
         let mut pages = groups.iter().zip(pages);
         pages.try_for_each(|(group, page)| {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::future::try_join;
 
-use super::{Admission, BlockCache, CachedFile, Part, PartKey, assemble, fetch};
+use super::{Admission, BlockCache, CachedFile, Part, PartKey, ReadRule, assemble, fetch};
 use crate::boxed;
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::store::count;
@@ -34,6 +34,18 @@ impl BlockCache {
         summed_pieces: &[SummedPiece],
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
+        self.read_summed_by(self.0.rule, file, summed_pieces, admission)
+            .await
+    }
+
+    /// Like [`Self::read_summed`], by a rule that was derived from [`Self::rule`].
+    pub async fn read_summed_by(
+        &self,
+        rule: ReadRule,
+        file: &CachedFile,
+        summed_pieces: &[SummedPiece],
+        admission: Admission,
+    ) -> Result<Vec<Bytes>> {
         let n_clearings = *self.0.n_clearings.read();
         let ranges: Vec<Range<u64>> = summed_pieces
             .iter()
@@ -43,7 +55,7 @@ impl BlockCache {
         let n_hits = pieces.len() - misses.len();
         let block_admission = admission.min(Admission::Spare);
         for (index, piece) in self
-            .cut_from_blocks(file, &ranges, &misses, block_admission)
+            .cut_from_blocks(rule, file, &ranges, &misses, block_admission)
             .await?
         {
             // The blocks are unverified, so a piece that fails is fetched by itself.
@@ -57,7 +69,7 @@ impl BlockCache {
         misses.retain(|index| pieces[*index].is_none());
         self.0.metrics.observe_read(n_hits, 0, misses.len());
         let missing_ranges = select(&ranges, &misses);
-        let gap_bytes = self.0.rule.gap_bytes(file.bytes);
+        let gap_bytes = rule.gap_bytes(file.bytes);
         let fetched =
             fetch::scattered_ranges(&self.0, file, &missing_ranges, gap_bytes, admission).await?;
         for (index, mut piece) in misses.into_iter().zip(fetched.pieces) {
@@ -244,7 +256,7 @@ impl BlockCache {
         } else {
             Admission::Keep
         };
-        let pieces = self.cut_from_blocks(file, ranges, indexes, admission);
+        let pieces = self.cut_from_blocks(self.0.rule, file, ranges, indexes, admission);
         let pieces = pieces.await?;
         for (index, piece) in &pieces {
             let first_block = assemble::block_range(&ranges[*index]).start;
@@ -259,12 +271,13 @@ impl BlockCache {
     /// being read so, since a piece may be intact in a damaged block. Errors: `Unavailable`.
     async fn cut_from_blocks(
         &self,
+        rule: ReadRule,
         file: &CachedFile,
         ranges: &[Range<u64>],
         indexes: &[usize],
         admission: Admission,
     ) -> Result<Vec<(usize, Bytes)>> {
-        let is_wanted_whole = self.0.rule.is_small(file.bytes)
+        let is_wanted_whole = rule.is_small(file.bytes)
             || (admission != Admission::Bypass && self.0.is_claimed(file));
         let is_in_blocks = |index: &usize| {
             let range = &ranges[*index];

@@ -26,6 +26,7 @@ pub struct ReadRule {
     /// The bytes that cost as much as a request. `None` for a local store, whose files the operating system caches.
     request_price_bytes: Option<u64>,
     small_file_bytes: u64,
+    large_file_bytes: u64,
 }
 
 impl ReadRule {
@@ -35,11 +36,26 @@ impl ReadRule {
                 request_price_bytes: Some(request_price_bytes),
                 small_file_bytes: (PIECEWISE_REQUESTS_MIN * request_price_bytes)
                     .min(memory_bytes / SMALL_FILES_IN_MEMORY_MIN),
+                large_file_bytes: LARGE_FILE_BYTES,
             },
             StoreKind::Local | StoreKind::Memory => Self {
                 request_price_bytes: None,
                 small_file_bytes: 0,
+                large_file_bytes: LARGE_FILE_BYTES,
             },
+        }
+    }
+
+    /// The rule for files of `total_bytes` in all, from each of which a query awaits pieces at once. Unless they are small together,
+    /// each is read like a large file.
+    pub fn for_set(self, total_bytes: u64) -> Self {
+        if self.is_small(total_bytes) {
+            return self;
+        }
+        Self {
+            small_file_bytes: 0,
+            large_file_bytes: 0,
+            ..self
         }
     }
 
@@ -90,7 +106,7 @@ impl ReadRule {
     pub fn gap_bytes(self, file_bytes: u64) -> u64 {
         if self.is_small(file_bytes) {
             file_bytes
-        } else if file_bytes < LARGE_FILE_BYTES {
+        } else if file_bytes < self.large_file_bytes {
             WIDE_GAP_BYTES.min(self.request_price_bytes.unwrap_or(u64::MAX))
         } else {
             self.narrow_gap_bytes()

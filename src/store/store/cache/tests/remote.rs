@@ -103,6 +103,21 @@ async fn small_file_takes_one_request_for_all_readers() {
 }
 
 #[tokio::test]
+async fn small_file_of_a_set_is_read_whole_only_if_the_whole_set_is_small() {
+    for (n_files, n_requests, n_bytes) in [(2, 1, MIB), (10, 2, 2_000)] {
+        let setup = remote(MIB, 64 * MIB, None).await;
+        let rule = setup.cache.rule().for_set(n_files * MIB);
+        let file = setup.file_without_sums();
+        let pieces = [setup.piece(0), setup.piece(100_000)];
+        let read = (setup.cache).read_summed_by(rule, &file, &pieces, Admission::Spare);
+        let expected = pieces.clone().map(|piece| setup.slice(piece.range));
+        assert_eq!(read.await.expect("two pieces"), expected);
+        let counts = setup.counting.snapshot();
+        assert_eq!((counts.get_range, counts.read_bytes), (n_requests, n_bytes));
+    }
+}
+
+#[tokio::test]
 async fn damaged_block_of_a_small_file_fails_only_its_own_readers() {
     let setup = remote(BYTES, 64 * MIB, None).await;
     setup.damage(5 * BLOCK).await;
