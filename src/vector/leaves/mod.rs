@@ -32,7 +32,10 @@ pub use build::{
 pub use directory::Directory;
 pub use index::LeafIndex;
 pub use merge::LeafMerger;
-pub use search::{BlockSearch, JointSearch, Search, Step, append_blocks, listed_block_bytes};
+pub use search::{
+    BlockSearch, Cutoffs, HitFinder, HitQuery, JointSearch, LeafData, Search, Step, append_blocks,
+    listed_block_bytes,
+};
 pub use tree::{
     Group, PageLocation, StoredLeaf, Tree, decode_partition, encode_partition, partition_head,
 };

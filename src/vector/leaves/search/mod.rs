@@ -3,6 +3,7 @@
 //! Owns: the rounds of probes, the scan and the shortlist. Must not know: how an index was built. Read first: [`JointSearch`].
 
 mod block_list;
+mod hits;
 mod rejected;
 mod scan;
 mod shortlist;
@@ -18,6 +19,8 @@ use crate::ivf::SearchWork;
 use crate::rabitq::scaled_to;
 
 pub use self::block_list::{BlockSearch, append_blocks, listed_block_bytes};
+pub use self::hits::{HitFinder, HitQuery, LeafData};
+pub use self::shortlist::Cutoffs;
 
 /// Lower miss rates count as this one, which keeps error bounds finite.
 const MIN_MISS_RATE: f64 = 1e-9;
@@ -33,7 +36,8 @@ const MIN_MISS_RATE: f64 = 1e-9;
 /// rerank search.finish() by exact distances
 /// ```
 ///
-/// The result is the same wherever the bytes come from, and however far the caller reads ahead.
+/// The result is the same wherever the bytes come from, and however far the caller reads ahead. A leaf may also be scanned elsewhere,
+/// by a [`HitFinder`].
 #[derive(Debug)]
 pub struct JointSearch {
     scans: Vec<IndexScan>,
@@ -189,15 +193,27 @@ impl JointSearch {
         scan.missing_pages(scan.n_scanned.saturating_add(count))
     }
 
-    /// Scans the leaves that the round has in an index, whose bytes `leaf_bytes` returns. Only the rows that come close enough
-    /// are tested by `is_match`, some more than once.
-    pub fn scan<'a>(
+    /// The query with which a [`HitFinder`] scans upcoming leaves of an index. The later it is taken, the fewer hits they have.
+    pub fn hit_query(&self, index: usize) -> HitQuery {
+        self.scans[index].hit_query(self.shortlist.cutoffs())
+    }
+
+    /// The leaves that [`Self::upcoming`] has named in an index, each with the distance of its centroid from the query.
+    pub fn centroid_distances(&self, index: usize) -> impl Iterator<Item = (u32, f32)> {
+        let probes = self.scans[index].unscanned_probes().iter();
+        probes.map(|probe| (probe.leaf, probe.centroid_distance))
+    }
+
+    /// Scans the leaves that the round has in an index, whose codes or hits `leaf_data` returns. Only the rows that come close
+    /// enough are tested by `is_match`, some more than once.
+    pub fn scan<'a, D: Into<LeafData<&'a [u8]>>>(
         &mut self,
         index: usize,
-        leaf_bytes: impl Fn(u32) -> &'a [u8],
+        leaf_data: impl Fn(u32) -> D,
         mut is_match: impl FnMut(u32) -> bool,
     ) {
-        self.scans[index].scan_round(&mut self.shortlist, leaf_bytes, &mut is_match);
+        let leaf_data = |leaf| leaf_data(leaf).into();
+        self.scans[index].scan_round(&mut self.shortlist, leaf_data, &mut is_match);
     }
 
     /// The work so far in an index.

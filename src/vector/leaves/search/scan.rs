@@ -1,14 +1,15 @@
 //! The scan of one index within a search.
 
+use super::hits::{self, HitQuery, LeafData, ProbedBlock};
 use super::rejected::RejectedRows;
-use super::shortlist::{Hit, Shortlist};
+use super::shortlist::{Cutoffs, Hit, Shortlist};
 use crate::ivf::{SearchWork, deviations};
-use crate::kernel::{self, prefetch};
-use crate::leaves::block::{self, block_bytes};
+use crate::kernel::prefetch;
+use crate::leaves::block::block_bytes;
 use crate::leaves::index::LeafIndex;
 use crate::leaves::probes::Probes;
 use crate::leaves::ranking::Probe;
-use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, scan_error};
+use crate::rabitq::{BLOCK_ROWS, CodeQuery};
 
 /// The leaves that show how far apart the rows around a query lie.
 const NEARBY_LEAVES: usize = 4;
@@ -28,13 +29,6 @@ pub(super) struct IndexScan {
     /// The share of all rows that match.
     pub(super) selectivity: f32,
     pub(super) rejected_rows: RejectedRows,
-}
-
-/// A block to scan, with the probe of its leaf.
-struct ProbedBlock<'a> {
-    bytes: &'a [u8],
-    rank: u32,
-    centroid_distance: f32,
 }
 
 impl IndexScan {
@@ -90,28 +84,50 @@ impl IndexScan {
         probes[self.n_scanned..].iter().map(leaf).collect()
     }
 
+    pub(super) fn hit_query(&self, cutoffs: Cutoffs) -> HitQuery {
+        HitQuery {
+            placed: self.query.placed().to_vec(),
+            deviations: self.query.deviations(),
+            cutoffs,
+        }
+    }
+
+    /// The leaves that are ranked and not scanned yet.
+    pub(super) fn unscanned_probes(&self) -> &[Probe] {
+        &self.probes.ranked()[self.n_scanned..]
+    }
+
     pub(super) fn scan_round<'a>(
         &mut self,
         shortlist: &mut Shortlist,
-        leaf_bytes: impl Fn(u32) -> &'a [u8],
+        leaf_data: impl Fn(u32) -> LeafData<&'a [u8]>,
         is_match: &mut dyn FnMut(u32) -> bool,
     ) {
         let size = block_bytes(self.query.placed().len());
         let mut blocks = Vec::with_capacity(4 * (self.round_end - self.n_scanned));
         for rank in self.n_scanned..self.round_end {
             let probe = self.probes.ranked()[rank];
-            blocks.extend(
-                leaf_bytes(probe.leaf)
-                    .chunks_exact(size)
-                    .map(|bytes| ProbedBlock {
+            match leaf_data(probe.leaf) {
+                LeafData::Codes(codes) => {
+                    blocks.extend(codes.chunks_exact(size).map(|bytes| ProbedBlock {
                         bytes,
+                        index: self.index,
                         rank: rank as u32,
                         centroid_distance: probe.centroid_distance,
-                    }),
-            );
+                    }));
+                }
+                LeafData::Hits(bytes) => {
+                    self.scan_blocks(&blocks, shortlist, is_match);
+                    blocks.clear();
+                    for hit in hits::decode(bytes, self.index, rank as u32) {
+                        self.offer(hit, shortlist, is_match);
+                    }
+                    let range = self.probes.index().range(probe.leaf);
+                    self.n_blocks += (range.end - range.start) as usize / size;
+                }
+            }
         }
         self.scan_blocks(&blocks, shortlist, is_match);
-        self.n_blocks += blocks.len();
         self.n_scanned = self.round_end;
     }
 
@@ -121,42 +137,28 @@ impl IndexScan {
         shortlist: &mut Shortlist,
         is_match: &mut dyn FnMut(u32) -> bool,
     ) {
-        let query = &self.query;
         let mut estimates = [0.0; BLOCK_ROWS];
         if let Some(first_block) = blocks.first() {
             prefetch(first_block.bytes);
         }
-        for (block_index, probed_block) in blocks.iter().enumerate() {
-            let next_block = blocks.get(block_index + 1).unwrap_or(probed_block);
-            let (next_codes, next_rows) = block::split(next_block.bytes);
-            prefetch(next_rows);
-            let ((codes, rows), centroid_distance) = (
-                block::split(probed_block.bytes),
-                probed_block.centroid_distance,
-            );
-            let survivors = query.scan(
-                codes,
-                next_codes,
-                centroid_distance,
-                shortlist.threshold(),
-                &mut estimates,
-            );
-            let witnesses =
-                kernel::at_most(&estimates, shortlist.witness_distance() - centroid_distance);
-            let margin_scale = query.deviations() * query.error_scale(centroid_distance);
-            for position in kernel::ones(survivors | witnesses) {
-                let hit = Hit {
-                    index: self.index,
-                    row: u32::from_le_bytes(rows[position]),
-                    distance: estimates[position] + centroid_distance,
-                    margin: margin_scale * scan_error(codes, position)
-                        + 2.0 * ROUNDING * centroid_distance,
-                    rank: probed_block.rank,
-                };
-                if shortlist.offer(hit, is_match) {
-                    self.rejected_rows.offer(hit, shortlist.witness_distance());
-                }
+        for (position, block) in blocks.iter().enumerate() {
+            let next_bytes = blocks.get(position + 1).unwrap_or(block).bytes;
+            for hit in block.hits(&self.query, next_bytes, shortlist.cutoffs(), &mut estimates) {
+                self.offer(hit, shortlist, is_match);
             }
+        }
+        self.n_blocks += blocks.len();
+    }
+
+    #[inline(always)]
+    fn offer(
+        &mut self,
+        hit: Hit,
+        shortlist: &mut Shortlist,
+        is_match: &mut dyn FnMut(u32) -> bool,
+    ) {
+        if shortlist.offer(hit, is_match) {
+            self.rejected_rows.offer(hit, shortlist.witness_distance());
         }
     }
 

@@ -51,6 +51,15 @@ impl Hit {
     }
 }
 
+/// The distances beyond which a search has no use for an entry.
+#[derive(Debug, Clone, Copy)]
+pub struct Cutoffs {
+    /// The estimated distance of the k-th nearest row, which the lower bound of a candidate must reach.
+    pub threshold: f32,
+    /// The largest estimate that the stop rule looks at.
+    pub witness_distance: f32,
+}
+
 /// Distinct rows, each with the lowest of its estimates.
 #[derive(Debug)]
 pub(super) struct Shortlist {
@@ -114,6 +123,14 @@ impl Shortlist {
     #[inline]
     pub(super) fn witness_distance(&self) -> f32 {
         self.witnesses.value().min(f32::MAX)
+    }
+
+    #[inline]
+    pub(super) fn cutoffs(&self) -> Cutoffs {
+        Cutoffs {
+            threshold: self.threshold(),
+            witness_distance: self.witness_distance(),
+        }
     }
 
     /// Estimates the rows up to the k-th nearest match, matching or not.

@@ -4,6 +4,7 @@ mod append;
 mod build;
 mod damage;
 mod filters;
+mod hits;
 mod joint;
 mod search;
 mod tree;
