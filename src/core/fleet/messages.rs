@@ -5,13 +5,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::binary;
 use super::decoder::decode;
 use super::report::ServerReport;
-use super::scans::{LeafRead, Rerank, Scan, ScanResult};
+use super::scans::{LeafHits, LeafScan, Rerank, Scan, ScanResult};
 use super::tickets::Intent;
 use crate::error::{Error, Result};
 use crate::filter::parse_condition;
@@ -46,8 +44,8 @@ pub enum PeerRequest {
     Scan(Box<Scan>),
     /// Asks it for exact distances.
     Rerank(Box<Rerank>),
-    /// Asks it for leaves of a tree that it holds.
-    Leaves(Box<LeafRead>),
+    /// Asks it to scan leaves of a tree that it holds.
+    ScanLeaves(Box<LeafScan>),
     /// Asks an indexer to run a task of a build.
     Build(NamespaceName, NamespaceId, Box<TreeTask>),
 }
@@ -69,8 +67,8 @@ pub enum PeerResponse {
     MissingMasks(Vec<usize>),
     /// The result of a scan or a rerank.
     Scanned(ScanResult),
-    /// The leaves, one after another.
-    Leaves(#[serde(with = "binary")] Bytes),
+    /// The result of a scan of leaves.
+    Hits(LeafHits),
     /// The output of a task.
     Built(TaskOutput),
 }
@@ -181,7 +179,7 @@ impl PeerRequest {
             Self::Delegate(..) => "delegate",
             Self::Scan(_) => "scan",
             Self::Rerank(_) => "rerank",
-            Self::Leaves(_) => "leaves",
+            Self::ScanLeaves(_) => "leaves",
             Self::Build(..) => "build",
         }
     }

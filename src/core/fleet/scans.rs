@@ -5,9 +5,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use super::binary;
 use crate::filter::RowMask;
 use crate::index::Corpus;
 use crate::lsm::segment::LeafLocation;
@@ -115,16 +117,76 @@ pub struct VectorSearch {
     pub k: usize,
 }
 
-/// A request for leaves of a tree.
+/// A request to scan leaves of a tree. The receiver needs neither the tree's centroids nor the filter: the root tests the hits.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct LeafRead {
+pub struct LeafScan {
     /// The namespace, and a position at which it has the tree; no segments.
     pub list: SegmentList,
     /// The key of the tree's root.
     pub directory: String,
+    /// The query in the space of the tree.
+    pub placed: Vec<f32>,
+    /// The error bound of an estimate, in standard deviations.
+    pub deviations: f32,
+    /// The distance that the lower bound of a hit must reach.
+    pub threshold: f32,
+    /// The distance that the estimate of a hit must reach otherwise.
+    pub witness_distance: f32,
     /// The leaves, ascending.
-    pub leaves: Vec<LeafLocation>,
+    pub leaves: Vec<ProbedLeaf>,
+}
+
+/// The file, range and checksum of a leaf, and the distance of its centroid from the query. Named fields would double its size.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ProbedLeaf(usize, u64, u64, u32, f32);
+
+impl ProbedLeaf {
+    /// Describes a leaf.
+    pub fn new(location: &LeafLocation, centroid_distance: f32) -> Self {
+        let LeafLocation {
+            file,
+            ref range,
+            checksum,
+        } = *location;
+        Self(file, range.start, range.end, checksum, centroid_distance)
+    }
+
+    /// The place of the leaf.
+    pub fn location(&self) -> LeafLocation {
+        let Self(file, start, end, checksum, _) = *self;
+        LeafLocation {
+            file,
+            range: start..end,
+            checksum,
+        }
+    }
+
+    /// The squared distance of its centroid from the query.
+    pub fn centroid_distance(&self) -> f32 {
+        self.4
+    }
+}
+
+/// The entries of scanned leaves that came close enough.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LeafHits {
+    /// The size of each leaf's hits, bytes.
+    pub sizes: Vec<usize>,
+    /// The hits, one leaf after another.
+    #[serde(with = "binary")]
+    pub bytes: Bytes,
+}
+
+impl LeafHits {
+    /// The hits of each leaf; `None` unless the sizes are those of `n_leaves` leaves and add up.
+    pub fn split(mut self, n_leaves: usize) -> Option<Vec<Bytes>> {
+        let next_leaf =
+            |size: &usize| (*size <= self.bytes.len()).then(|| self.bytes.split_to(*size));
+        let leaves: Vec<Bytes> = self.sizes.iter().map(next_leaf).collect::<Option<_>>()?;
+        (leaves.len() == n_leaves && self.bytes.is_empty()).then_some(leaves)
+    }
 }
 
 /// The result of a scan or a rerank. Each kind of work fills its own fields.
@@ -188,4 +250,24 @@ pub struct Rerank {
     pub vector: Vec<f32>,
     /// The number of rows to keep.
     pub k: usize,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hits_are_split_only_if_their_sizes_fit_the_leaves_and_the_bytes() {
+        let split = |sizes: &[usize]| {
+            let hits = LeafHits {
+                sizes: sizes.to_vec(),
+                bytes: Bytes::from_static(b"abc"),
+            };
+            hits.split(2)
+        };
+        assert_eq!(split(&[0, 3]).expect("two leaves"), ["", "abc"]);
+        for sizes in [&[3][..], &[1, 1], &[1, 3], &[1, usize::MAX], &[1, 1, 1]] {
+            assert_eq!(split(sizes), None, "{sizes:?}");
+        }
+    }
 }

@@ -58,11 +58,11 @@ impl FleetMember {
                     .await?;
                 return read::answer_rerank(&namespace, *rerank, maintain::on_read).await;
             }
-            PeerRequest::Leaves(request) => {
+            PeerRequest::ScanLeaves(request) => {
                 let namespace = self
                     .open_exactly(&request.list.name, request.list.namespace)
                     .await?;
-                return read::answer_leaves(&namespace, &request).await;
+                return read::answer_leaves(&namespace, *request).await;
             }
             PeerRequest::Build(name, id, task) => {
                 let namespace = self.open_exactly(&name, id).await?;

@@ -1,4 +1,4 @@
-//! Trees on several servers: indexers that share a build and die, and shards that hold its leaves.
+//! Trees on several servers: indexers that share a build and die, and shards that scan its leaves.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,7 +8,9 @@ use elacsym_engine::query::request::{Consistency, Query, RankBy};
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::types::DocId;
 use elacsym_engine::types::document::RawValue;
+use elacsym_engine::types::filter::{CompareOp, Filter};
 use elacsym_engine::types::role::ServerRole::{self, All, Indexer};
+use elacsym_engine::types::write::WriteBatch;
 use harness::node::Node;
 use harness::seeds::in_virtual_time;
 
@@ -49,7 +51,7 @@ async fn add_rows(servers: &Servers, ids: Range<u64>, segment_rows: u64) -> Vec<
     samples
 }
 
-async fn nearest(node: &Node, vector: &RawValue) -> Vec<DocId> {
+async fn nearest(node: &Node, vector: &RawValue, filter: Option<Filter>) -> Vec<DocId> {
     let query = Query {
         rank_by: RankBy::Vector {
             attribute: "vector".to_owned(),
@@ -57,7 +59,7 @@ async fn nearest(node: &Node, vector: &RawValue) -> Vec<DocId> {
             exact: false,
         },
         limit: 5,
-        ..query(None, Consistency::Strong)
+        ..query(filter, Consistency::Strong)
     };
     let reply = node.engine.query_one(&name_of(1), query).await;
     reply
@@ -70,7 +72,11 @@ async fn nearest(node: &Node, vector: &RawValue) -> Vec<DocId> {
 
 async fn assert_finds_each(node: &Node, samples: &[(u64, RawValue)], case: &str) {
     for (id, vector) in samples {
-        assert_eq!(nearest(node, vector).await[0], DocId::Uint(*id), "{case}");
+        assert_eq!(
+            nearest(node, vector, None).await[0],
+            DocId::Uint(*id),
+            "{case}"
+        );
     }
 }
 
@@ -91,6 +97,53 @@ fn two_indexers_share_the_tasks_of_one_build() {
             "{tasks:?}"
         );
         assert_finds_each(&servers.nodes[0], &samples, "shared").await;
+    });
+}
+
+#[test]
+fn shards_scan_their_leaves_and_find_the_rows_of_one_server_also_after_losing_a_shard() {
+    in_virtual_time(async {
+        let with_small_cache = |options: &mut EngineOptions| {
+            scale_down(options);
+            options.cache_bytes = 128 << 10;
+        };
+        let servers = start(2, &[All; 3], with_small_cache).await;
+        let samples = add_rows(&servers, 0..3_000, 100).await;
+        sleep_ms(SETTLE_MS).await;
+        let engine = &servers.nodes[0].engine;
+        let deleted_ids = (0..3_000).step_by(20).map(RawValue::Uint).collect();
+        let deletion = WriteBatch::delete(deleted_ids);
+        let outcome = engine.write(&name_of(1), deletion, None).await;
+        outcome.expect("a deletion");
+        let results_on = async |node: &Node| {
+            let mut results = Vec::new();
+            for (_, vector) in &samples {
+                let last_third = Filter::Compare {
+                    attribute: "id".to_owned(),
+                    op: CompareOp::Gte,
+                    value: RawValue::Int(2_000),
+                };
+                results.push(nearest(node, vector, None).await);
+                results.push(nearest(node, vector, Some(last_third)).await);
+            }
+            results
+        };
+        let n_scans = |node: &Node, result: &str| {
+            let calls = &node.metrics.fleet.calls_total;
+            calls.with_label_values(&["leaves", result]).get()
+        };
+        let expected = results_on(&servers.nodes[0]).await;
+        let sharding = engine.set_shards(&name_of(1), Some(3)).await;
+        sharding.expect("sharded");
+        for node in &servers.nodes {
+            assert_eq!(results_on(node).await, expected);
+            assert!(n_scans(node, "ok") >= expected.len() as u64);
+            assert_eq!(n_scans(node, "declined"), 0);
+        }
+        servers.nodes[2].crash(&servers.world);
+        assert_eq!(results_on(&servers.nodes[0]).await, expected);
+        servers.network.set_partitioned(true);
+        assert_eq!(results_on(&servers.nodes[1]).await, expected);
     });
 }
 

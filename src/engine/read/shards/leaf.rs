@@ -7,12 +7,13 @@ use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::fleet::messages::PeerResponse;
-use crate::fleet::scans::{LeafRead, Rerank, Scan, ScanResult, SegmentList, VisibleRows};
+use crate::fleet::scans::{LeafScan, Rerank, Scan, ScanResult, SegmentList, VisibleRows};
 use crate::namespace::{Namespace, ReportDue, View, Visibility};
 use crate::read::merge::kth_in_segments;
 use crate::read::scan::top::into_result;
 use crate::read::source::{Source, Spread};
 use crate::read::vector::rerank::rerank_for_peer;
+use crate::read::vector::shared_leaves::scan_for_peer;
 use crate::read::warmup::spawn_warmup;
 use crate::segment::SegmentReader;
 
@@ -73,11 +74,11 @@ pub(crate) async fn answer_rerank(
     ))
 }
 
-/// Reads leaves of a tree for another server. Errors: from the cache; `Unavailable` if the tree has been replaced.
+/// Scans leaves of a tree for another server. Errors: as `scan_for_peer`; `Unavailable` if the tree has been replaced.
 #[boxed]
 pub(crate) async fn answer_leaves(
     namespace: &Arc<Namespace>,
-    request: &LeafRead,
+    request: LeafScan,
 ) -> Result<PeerResponse> {
     let find = |view: &View| {
         view.vector_indexes
@@ -91,9 +92,8 @@ pub(crate) async fn answer_leaves(
         reader => reader,
     };
     let reader = reader.ok_or_else(|| Error::unavailable("a vector index has been replaced"))?;
-    Ok(PeerResponse::Leaves(
-        reader.read_located(&request.leaves).await?.concat().into(),
-    ))
+    let hits = scan_for_peer(&reader, request, &namespace.shared.compute).await?;
+    Ok(PeerResponse::Hits(hits))
 }
 
 /// Returns a view that has the segments, and their numbers in it. Reads the log only if one is new.

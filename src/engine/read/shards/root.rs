@@ -109,8 +109,8 @@ fn indexed_attribute(query: &BoundQuery) -> Option<AttrId> {
         .map(|nearest| nearest.attribute)
 }
 
-/// Whether the root scans all leaves and shares only the rerank. That saves a call, and spreads the scans of a single index. It fetches
-/// the leaves of a tree from their servers.
+/// Whether the root leads the search of all indexes. That saves a call, and spreads the scans of a single index. The leaves of a large
+/// tree are still scanned by their servers.
 fn probes_at_root(source: &Source, spread: &Spread, query: &BoundQuery) -> bool {
     let (attribute, indexes) = (indexed_attribute(query), source.vector_indexes.iter());
     let mut indexes = indexes

@@ -11,7 +11,7 @@ use super::inputs::NearestQuery;
 use super::plan::IndexProbe;
 use super::read_ahead::{ReadAhead, read_ahead_bytes_max};
 use super::rerank::rerank;
-use super::shared_leaves;
+use super::shared_leaves::{SharedScan, read_codes};
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::read::scan::INLINE_SCAN_BYTES;
@@ -24,7 +24,7 @@ use crate::segment::{
 };
 use crate::store::cache::{Admission, BlockCache};
 use crate::telemetry::Span;
-use crate::vector::leaves::{JointSearch, Step};
+use crate::vector::leaves::{JointSearch, LeafData, Step};
 
 /// Nearly every search probes a typical one's leaves divided by this.
 const CERTAIN_PROBES_DIVISOR: usize = 8;
@@ -43,7 +43,7 @@ struct ScannedIndex {
     is_shared: bool,
     resident_leaves: Option<Arc<ResidentLeaves>>,
     /// Leaves that have been read and not scanned yet. They are held here, since the cache may be too small for them.
-    pending_leaves: BTreeMap<u32, Bytes>,
+    pending_leaves: BTreeMap<u32, LeafData<Bytes>>,
     addresses: Arc<Addresses>,
     /// The matching rows of each member; `None` for a pruned one.
     filters: Vec<Option<MemberFilter>>,
@@ -353,7 +353,10 @@ impl LeafScan {
             if (index.is_shared || index.leaves.is_remote())
                 && is_any_absent(&index.leaves, &leaves)
             {
-                leaves.extend(index.leaves_ahead(&mut self.search, position, missing.n_before));
+                // Before its first round a search has no cutoffs, so other servers would return every entry of those leaves.
+                if !index.is_shared || self.search.work(position).clusters > 0 {
+                    leaves.extend(index.leaves_ahead(&mut self.search, position, missing.n_before));
+                }
                 leaves.sort_unstable();
                 leaves.dedup();
                 pages = index
@@ -361,7 +364,10 @@ impl LeafScan {
                     .pages(&mut self.search, position, missing.n_before);
             }
             if !leaves.is_empty() {
-                reads.push(index.read(leaves, pages, spread));
+                let shared_scan = spread
+                    .filter(|_| index.is_shared)
+                    .map(|spread| SharedScan::new(spread, &self.search, position));
+                reads.push(index.read(leaves, pages, shared_scan));
             }
         }
         try_join_all(reads).await.map(drop)
@@ -404,7 +410,7 @@ impl ScannedIndex {
             match self.leaves.in_memory(*leaf) {
                 Some(bytes) => {
                     self.memory_hit_bytes += bytes.len() as u64;
-                    self.pending_leaves.insert(*leaf, bytes);
+                    self.pending_leaves.insert(*leaf, LeafData::Codes(bytes));
                 }
                 None => missing_leaves.push(*leaf),
             }
@@ -430,7 +436,8 @@ impl ScannedIndex {
             search.scan(position, leaf_bytes, is_match);
             self.memory_hit_bytes += round_bytes;
         } else {
-            search.scan(position, |leaf| &self.pending_leaves[&leaf][..], is_match);
+            let leaf_data = |leaf| self.pending_leaves[&leaf].as_slice();
+            search.scan(position, leaf_data, is_match);
             for leaf in round {
                 self.pending_leaves.remove(leaf);
             }
@@ -456,14 +463,12 @@ impl ScannedIndex {
         &mut self,
         leaves: Vec<u32>,
         groups: Vec<u32>,
-        spread: Option<&Spread>,
+        shared_scan: Option<SharedScan<'_>>,
     ) -> Result<()> {
         let read_leaves = async {
-            match spread.filter(|_| self.is_shared) {
-                Some(spread) => {
-                    shared_leaves::read(spread, self.reader.index(), &self.leaves, leaves).await
-                }
-                None => self.leaves.read(leaves, Admission::Keep).await,
+            match &shared_scan {
+                Some(scan) => scan.fetch(self.reader.index(), &self.leaves, leaves).await,
+                None => read_codes(&self.leaves, leaves).await,
             }
         };
         let (leaf_bytes, ()) =

@@ -14,6 +14,6 @@ pub(super) mod read_ahead;
 pub(super) mod rerank;
 pub(super) mod search;
 mod segments;
-mod shared_leaves;
+pub(super) mod shared_leaves;
 pub(super) mod strategy;
 pub(super) mod tenants;

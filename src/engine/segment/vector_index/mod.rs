@@ -199,6 +199,11 @@ impl VectorIndexReader {
         &self.0.index
     }
 
+    /// The number of components of its vectors.
+    pub fn dims(&self) -> usize {
+        self.0.dims
+    }
+
     /// The size of all leaves.
     pub fn leaf_bytes(&self) -> u64 {
         self.0.index.leaf_bytes()
