@@ -5,7 +5,7 @@ It needs Linux, numpy and pyarrow, and for the remote store `minio` and `mc` on 
 
 | module | job |
 | --- | --- |
-| `steps`, `scale`, `indexers`, `filters` | each brings servers into a state, measures it and returns a table |
+| `steps`, `scale`, `shards`, `indexers`, `filters` | each measures servers in one state and returns a table |
 | `goals` | the figures to reach |
 | `bench` | loads rows into a store, and asks a server |
 | `rows` | the rows in the order in which they arrive, and their exact neighbours |

@@ -15,11 +15,11 @@ from application.running import print_sections
 from vectors import remote
 from vectors.arguments import names, pair
 
-from . import filters, indexers, scale, steps
+from . import filters, indexers, scale, shards, steps
 from .bench import Bench
 from .rows import FILES, Rows
 
-STATES = ("steps", "scale", "indexers", "filters")
+STATES = ("steps", "scale", "shards", "indexers", "filters")
 
 
 def parse() -> argparse.Namespace:
@@ -54,9 +54,9 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
     rows = Rows(given.folder, given.rows, given.queries, given.seed)
     bench = Bench(given.server, home, rows, dict(given.set), given.starts, given.delay_ms / 1e3)
     yield f"{len(rows):,} rows of {rows.vectors.shape[1]} x {rows.vectors.dtype}, seed {given.seed}"
-    for state, measure in (("steps", steps.measure), ("scale", scale.measure), ("indexers", indexers.measure)):
+    for state, module in (("steps", steps), ("scale", scale), ("shards", shards), ("indexers", indexers)):
         if state in given.states:
-            yield measure(bench)
+            yield module.measure(bench)
     if "filters" in given.states:
         yield filters.measure(bench, given.passages, given.passage_rows)
 

@@ -32,8 +32,8 @@ class Bench:
     starts: int
     delay_seconds: float
 
-    def serve(self, store: str | Path, settings: Mapping[str, str] | None = None) -> Server:
-        return Server(self.binary, store, {**SETTINGS, **(settings or {}), **self.settings})
+    def serve(self, store: str | Path, settings: Mapping[str, str] | None = None, port: int = 0) -> Server:
+        return Server(self.binary, store, {**SETTINGS, **(settings or {}), **self.settings}, port)
 
     def loaded(self, rows: Rows, name: str, settings: Mapping[str, str] | None = None) -> tuple[Path, Build]:
         """Returns a store with all rows, loaded at once, and what that cost."""

@@ -16,6 +16,8 @@ NEW_QUERIES = Target([2.5], [1.5])
 SMALL_BUILDS = Target([1.5], [1.1])
 # The share of the busier of two indexers.
 BUSIER_INDEXER = Target([0.6], [0.6])
+# Between three servers, for a query without a filter.
+SHARD_KILOBYTES = Target([100], [30])
 # Round trips, requests and MB.
 FILTERED = Target([8, 600, 40], [6, 300, 15])
 DECLARED_TENANT = Target([7, 400, 15], [5, 150, 5])

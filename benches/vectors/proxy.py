@@ -35,6 +35,7 @@ class Exchange:
     # When the latest bytes of the answer came.
     ended: float = math.inf
     size: int = 0
+    request_size: int = 0
 
 
 def kind_of(request: bytes) -> Kind:
@@ -87,6 +88,7 @@ class Proxy:
                         current = Exchange(kind_of(chunk), time.monotonic())
                         self.exchanges.append(current)
                         await self.delay(chunk)
+                    current.request_size += len(chunk)
                     to_store.write(chunk)
                     await to_store.drain()
 
