@@ -11,6 +11,9 @@ use crate::types::DistanceMetric::{Cosine, DotProduct, EuclideanSquared};
 const DIMS: usize = 70;
 const ROWS: usize = 6_000;
 
+/// A test of a row or a leaf, by its number.
+type Predicate = fn(u32) -> bool;
+
 #[derive(Debug, PartialEq)]
 struct Outcome {
     candidates: Vec<(usize, u32)>,
@@ -22,8 +25,8 @@ struct Outcome {
 fn search(
     index: &TestIndex,
     query: &[f32],
-    is_match: fn(u32) -> bool,
-    is_remote: fn(u32) -> bool,
+    is_match: Predicate,
+    is_remote: Predicate,
     n_ahead: usize,
 ) -> (Outcome, usize) {
     let directories = vec![Arc::clone(&index.directory)];
@@ -55,14 +58,14 @@ fn search(
 
 #[test]
 fn hits_give_the_result_of_their_leaves_under_any_filter_however_early_they_were_found() {
-    let filters: [fn(u32) -> bool; 4] = [
+    let filters: [Predicate; 4] = [
         |_| true,
         |row| row % 20 == 1,
         // The last of the clumps.
         |row| row as usize > 3 * ROWS / 40 * 39,
         |row| row == 4,
     ];
-    let remote_leaves: [(fn(u32) -> bool, usize); 3] =
+    let remote_leaves: [(Predicate, usize); 3] =
         [(|_| true, 0), (|_| true, 40), (|leaf| leaf % 3 > 0, 7)];
     for metric in [Cosine, DotProduct, EuclideanSquared] {
         let index = TestIndex::new(metric, clumps(ROWS, DIMS, 1), DIMS);

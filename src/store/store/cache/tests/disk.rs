@@ -123,7 +123,8 @@ async fn read_after_a_restart_is_served_from_disk() {
     let counter = RequestCounter::default();
     counter.scope(read_all_kinds(&second_setup)).await;
     assert_eq!(second_setup.gets(), 0);
-    let expected_bytes = 3 * BLOCK + (BLOCK + 6) + (BYTES - 9 * BLOCK) + (BLOCK + 1);
+    // The disk has the two blocks of the first piece, and memory only the piece.
+    let expected_bytes = 3 * BLOCK + 2 * BLOCK + (BYTES - 9 * BLOCK) + (BLOCK + 1);
     let counts = counter.snapshot();
     assert_eq!(
         (counts.disk_bytes, counts.memory_bytes),
@@ -133,7 +134,8 @@ async fn read_after_a_restart_is_served_from_disk() {
     counter.scope(read_all_kinds(&second_setup)).await;
     let reread_counts = counter.snapshot() - counts;
     assert_eq!(reread_counts.disk_bytes, BLOCK + 1);
-    assert_eq!(reread_counts.memory_bytes, expected_bytes - (BLOCK + 1));
+    let memory_bytes = 3 * BLOCK + (BLOCK + 6) + (BYTES - 9 * BLOCK);
+    assert_eq!(reread_counts.memory_bytes, memory_bytes);
 }
 
 #[tokio::test(start_paused = true)]
