@@ -29,13 +29,22 @@ mod counting {
     /// A smaller block is not worth a system call.
     const RELEASED_BYTES_MIN: usize = 32 << 10;
 
+    /// The alignment of the disk cache's buffers. foyer does not clear them, and writes their unused bytes to the disk.
+    const IO_BUFFER_ALIGNMENT: usize = 4 << 10;
+
     /// mimalloc, with the count on which [allowances](crate::error::allowance) rest.
+    ///
+    /// Zeroes page-aligned blocks, so that freed memory, such as erased text, never reaches the disk cache.
     #[derive(Debug)]
     pub struct CountingAllocator;
 
-    // SAFETY: every call goes to mimalloc unchanged, and `record` neither allocates nor unwinds.
+    // SAFETY: every call goes to mimalloc with its own layout, and `record` neither allocates nor unwinds.
     unsafe impl GlobalAlloc for CountingAllocator {
         unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+            if layout.align() >= IO_BUFFER_ALIGNMENT {
+                // SAFETY: the caller's.
+                return unsafe { self.alloc_zeroed(layout) };
+            }
             record(layout.size() as i64);
             // SAFETY: the caller's.
             unsafe { MiMalloc.alloc(layout) }
@@ -85,6 +94,25 @@ mod counting {
 
     #[cfg(all(test, target_os = "linux"))]
     mod tests {
+        use super::*;
+
+        #[test]
+        fn page_aligned_block_never_shows_freed_memory() {
+            for n_bytes in [4 << 10, 64 << 10, 4 << 20] {
+                let layout = Layout::from_size_align(n_bytes, 4 << 10).expect("a layout");
+                for _ in 0..100 {
+                    // SAFETY: the block has `n_bytes`, is initialized as this test shows, and is freed once.
+                    unsafe {
+                        let block = CountingAllocator.alloc(layout);
+                        let bytes = std::slice::from_raw_parts_mut(block, n_bytes);
+                        assert!(bytes.iter().all(|byte| *byte == 0), "{n_bytes} bytes");
+                        std::hint::black_box(bytes).fill(7);
+                        CountingAllocator.dealloc(block, layout);
+                    }
+                }
+            }
+        }
+
         #[test]
         fn release_of_a_block_drops_its_inner_pages_and_spares_its_neighbours() {
             for start in [1, 4_096, 70_001] {
