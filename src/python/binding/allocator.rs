@@ -7,6 +7,9 @@ use elacsym::runtime::allocator::is_from_mimalloc;
 use elacsym::runtime::fork;
 use mimalloc::MiMalloc;
 
+/// Blocks with this alignment are zeroed. They are the buffers of the disk cache, which writes their unused bytes to the disk.
+const IO_BUFFER_ALIGNMENT: usize = 4 << 10;
+
 /// Python's own allocations are not affected.
 #[global_allocator]
 static ALLOCATOR: ForkSafeAllocator = ForkSafeAllocator;
@@ -20,7 +23,9 @@ unsafe impl GlobalAlloc for ForkSafeAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's.
         unsafe {
-            if fork::is_child() {
+            if layout.align() >= IO_BUFFER_ALIGNMENT {
+                self.alloc_zeroed(layout)
+            } else if fork::is_child() {
                 System.alloc(layout)
             } else {
                 MiMalloc.alloc(layout)
