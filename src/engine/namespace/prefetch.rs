@@ -126,8 +126,8 @@ impl Prefetch {
             && (has_unfiltered_search || !self.vector_filters.iter().all(is_passed_over))
     }
 
-    /// The bytes to fetch before a segment's footer. A query that guesses at no segment's indexes fetches no small file whole, unless
-    /// all are small together.
+    /// The bytes to fetch before a segment's footer. If the query needs little but the footers, a small index file comes whole only
+    /// if the index files of all segments are small together.
     pub(crate) fn lead(&self, segment: &Segment, mut rule: ReadRule) -> u64 {
         if self.is_mostly_indexed && !self.reads_attributes {
             rule = rule.for_set(self.index_bytes);

@@ -110,7 +110,7 @@ fn indexed_attribute(query: &BoundQuery) -> Option<AttrId> {
 }
 
 /// Whether the root leads the search of all indexes. That saves a call, and spreads the scans of a single index. The leaves of a large
-/// tree are still scanned by their servers.
+/// tree are scanned by the servers that hold their files.
 fn probes_at_root(source: &Source, spread: &Spread, query: &BoundQuery) -> bool {
     let (attribute, indexes) = (indexed_attribute(query), source.vector_indexes.iter());
     let mut indexes = indexes

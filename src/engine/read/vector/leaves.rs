@@ -364,9 +364,11 @@ impl LeafScan {
                     .pages(&mut self.search, position, missing.n_before);
             }
             if !leaves.is_empty() {
-                let shared_scan = spread
-                    .filter(|_| index.is_shared)
-                    .map(|spread| SharedScan::new(spread, &self.search, position));
+                let shared_scan = if index.is_shared {
+                    spread.map(|spread| SharedScan::new(spread, &self.search, position))
+                } else {
+                    None
+                };
                 reads.push(index.read(leaves, pages, shared_scan));
             }
         }

@@ -39,8 +39,8 @@ impl<'a> SharedScan<'a> {
         }
     }
 
-    /// Gets the hits of distinct upcoming leaves from their servers, and the codes of the leaves that this server must scan. Leaves
-    /// out empty leaves. Errors: as [`Leaves::read`]. Cancel safe.
+    /// Gets the hits of distinct upcoming leaves from their servers, and the codes of the leaves that this server must scan. Empty
+    /// leaves are skipped. Errors: as [`Leaves::read`]. Cancel safe.
     #[boxed]
     pub(super) async fn fetch(
         &self,

@@ -84,7 +84,8 @@ fn hits_give_the_result_of_their_leaves_under_any_filter_however_early_they_were
 #[test]
 fn most_scanned_codes_are_no_hits() {
     let index = TestIndex::new(Cosine, texts(ROWS, DIMS, 6, 1), DIMS);
-    let (mut n_codes, mut n_hits) = (0, 0);
+    let mut n_codes = 0;
+    let mut n_hits = 0;
     for query in texts(20, DIMS, 6, 2).chunks_exact(DIMS) {
         let (outcome, n_bytes) = search(&index, query, |_| true, |_| true, 0);
         n_codes += outcome.n_codes as usize;
