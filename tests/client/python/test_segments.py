@@ -131,7 +131,8 @@ def all_recalled(server: Server, queries: numpy.ndarray, truth: list[list[int]],
 
 def photo_recall_survives_flush_kill_and_cold_open(fixture: Fixture) -> None:
     base, queries, truth = photo_data()
-    others = parquet_files.segments(fixture.folder)
+    # An earlier test's request for metadata may still cause a flush of its namespace.
+    other_namespaces = set(fixture.folder.glob("ns/*"))
     ns = fixture.server.client().namespace("photo")
     for start in range(0, PHOTO_ROWS, PHOTO_BATCH):
         write_vectors(ns, start, base[start : start + PHOTO_BATCH])
@@ -181,9 +182,9 @@ def photo_recall_survives_flush_kill_and_cold_open(fixture: Fixture) -> None:
                 server.kill()
     vectors = {(n, *map(float, row)) for n, row in enumerate(base)}
     found = set()
-    for path in parquet_files.segments(fixture.folder) - others:
-        table = parquet_files.by_pyarrow(path)
-        found.update((row["id"], *row["vector"]) for row in table)
+    for path in parquet_files.segments(fixture.folder):
+        if other_namespaces.isdisjoint(path.parents):
+            found.update((row["id"], *row["vector"]) for row in parquet_files.by_pyarrow(path))
     assert found == vectors, "the segments hold other vectors than were written"
 
 
