@@ -13,7 +13,7 @@ use crate::lsm::VectorIndex;
 use crate::runtime::ComputePool;
 use crate::runtime::allocator::use_huge_pages;
 use crate::store::StoreKind;
-use crate::store::cache::{Admission, BlockCache, CachedFile, SummedPiece};
+use crate::store::cache::{Admission, BlockCache, CachedFile, ReadRule, SummedPiece};
 use crate::types::{DistanceMetric, ObjectRef};
 use crate::vector::leaves::{LeafIndex, Tree};
 
@@ -45,6 +45,7 @@ enum Directory {
 #[derive(Debug)]
 pub(super) struct LeafFiles {
     cache: Arc<BlockCache>,
+    rule: ReadRule,
     is_remote: bool,
     files: Vec<CachedFile>,
 }
@@ -71,10 +72,20 @@ pub(super) fn cached_file(cache: &BlockCache, file: &ObjectRef) -> CachedFile {
     }
 }
 
+/// The rule for the files of an index's leaves. A query of a tree awaits leaves from many partitions at once.
+pub(super) fn leaf_read_rule(cache: &BlockCache, index: &VectorIndex) -> ReadRule {
+    let total_bytes = index.leaves.iter().map(|file| file.bytes).sum();
+    match index.tree {
+        Some(_) => cache.rule().for_set(total_bytes),
+        None => cache.rule(),
+    }
+}
+
 impl LeafFiles {
     pub(super) fn new(cache: &Arc<BlockCache>, store_kind: StoreKind, index: &VectorIndex) -> Self {
         Self {
             cache: Arc::clone(cache),
+            rule: leaf_read_rule(cache, index),
             is_remote: store_kind == StoreKind::Http,
             files: index
                 .leaves
@@ -108,7 +119,9 @@ impl LeafFiles {
         };
         let pieces: Vec<SummedPiece> = leaves.iter().map(piece).collect();
         let file = &self.files[leaves[0].file];
-        self.cache.read_summed(file, &pieces, admission).await
+        self.cache
+            .read_summed(self.rule, file, &pieces, admission)
+            .await
     }
 }
 
@@ -236,7 +249,7 @@ impl Leaves {
         let rule = cache.rule().for_set(total_bytes);
         // The tree keeps them in memory.
         let pages = cache
-            .read_summed_by(rule, file, &pieces, Admission::Spare)
+            .read_summed(rule, file, &pieces, Admission::Spare)
             .await?;
         let mut pages = groups.iter().zip(pages);
         pages.try_for_each(|(group, page)| {

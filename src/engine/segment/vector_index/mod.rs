@@ -13,7 +13,7 @@ use futures::future::{try_join, try_join_all};
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_128;
 
-use self::leaves::{LeafFiles, cached_file};
+use self::leaves::{LeafFiles, cached_file, leaf_read_rule};
 use super::load_trigger::{DueLoad, LoadTrigger};
 use super::reader::{SegmentReader, missing};
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -209,9 +209,9 @@ impl VectorIndexReader {
         self.0.index.leaf_bytes()
     }
 
-    /// The rule by which its files are read.
+    /// The rule by which its leaves are read.
     pub fn read_rule(&self) -> ReadRule {
-        self.0.storage.cache.rule()
+        leaf_read_rule(&self.0.storage.cache, self.index())
     }
 
     /// The files that searches read in pieces, also as the cache knows them: those of leaves, and of a tree's pages.

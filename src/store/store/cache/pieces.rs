@@ -25,21 +25,10 @@ pub struct SummedPiece {
 }
 
 impl BlockCache {
-    /// Reads ascending pieces of a file that needs no block checksums.
+    /// Reads ascending pieces of a file that needs no block checksums, by [`Self::rule`] or a rule derived from that.
     ///
     /// Errors: `Corrupted` if a piece fails its checksum twice; otherwise as [`BlockCache::read`]. Cancel safe.
     pub async fn read_summed(
-        &self,
-        file: &CachedFile,
-        summed_pieces: &[SummedPiece],
-        admission: Admission,
-    ) -> Result<Vec<Bytes>> {
-        self.read_summed_by(self.0.rule, file, summed_pieces, admission)
-            .await
-    }
-
-    /// Like [`Self::read_summed`], by a rule that was derived from [`Self::rule`].
-    pub async fn read_summed_by(
         &self,
         rule: ReadRule,
         file: &CachedFile,

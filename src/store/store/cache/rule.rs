@@ -19,6 +19,8 @@ const WIDE_GAP_BYTES: u64 = 128 << 10;
 const NARROW_GAP_BYTES: u64 = 32 << 10;
 /// The size from which a file gets narrow gaps.
 const LARGE_FILE_BYTES: u64 = 32 << 20;
+/// The widest gap in the files of a large set, of which a first query awaits hundreds of pieces.
+const SET_GAP_BYTES: u64 = 8 << 10;
 
 /// The way in which the files of one store are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +28,7 @@ pub struct ReadRule {
     /// The bytes that cost as much as a request. `None` for a local store, whose files the operating system caches.
     request_price_bytes: Option<u64>,
     small_file_bytes: u64,
-    large_file_bytes: u64,
+    gap_bytes_max: u64,
 }
 
 impl ReadRule {
@@ -36,25 +38,25 @@ impl ReadRule {
                 request_price_bytes: Some(request_price_bytes),
                 small_file_bytes: (PIECEWISE_REQUESTS_MIN * request_price_bytes)
                     .min(memory_bytes / SMALL_FILES_IN_MEMORY_MIN),
-                large_file_bytes: LARGE_FILE_BYTES,
+                gap_bytes_max: WIDE_GAP_BYTES.min(request_price_bytes),
             },
             StoreKind::Local | StoreKind::Memory => Self {
                 request_price_bytes: None,
                 small_file_bytes: 0,
-                large_file_bytes: LARGE_FILE_BYTES,
+                gap_bytes_max: WIDE_GAP_BYTES,
             },
         }
     }
 
     /// The rule for files of `total_bytes` in all, from each of which a query awaits pieces at once. Unless they are small together,
-    /// each is read like a large file.
+    /// each is read in pieces, with the narrowest gaps.
     pub fn for_set(self, total_bytes: u64) -> Self {
         if self.is_small(total_bytes) {
             return self;
         }
         Self {
             small_file_bytes: 0,
-            large_file_bytes: 0,
+            gap_bytes_max: SET_GAP_BYTES.min(self.gap_bytes_max),
             ..self
         }
     }
@@ -106,8 +108,8 @@ impl ReadRule {
     pub fn gap_bytes(self, file_bytes: u64) -> u64 {
         if self.is_small(file_bytes) {
             file_bytes
-        } else if file_bytes < self.large_file_bytes {
-            WIDE_GAP_BYTES.min(self.request_price_bytes.unwrap_or(u64::MAX))
+        } else if file_bytes < LARGE_FILE_BYTES {
+            self.gap_bytes_max
         } else {
             self.narrow_gap_bytes()
         }
@@ -133,7 +135,7 @@ impl ReadRule {
     }
 
     pub(super) fn narrow_gap_bytes(self) -> u64 {
-        NARROW_GAP_BYTES.min(self.request_price_bytes.unwrap_or(u64::MAX))
+        NARROW_GAP_BYTES.min(self.gap_bytes_max)
     }
 
     /// Groups ascending, disjoint ranges of a file into requests, each a run of indexes into `ranges`.
@@ -173,6 +175,12 @@ mod tests {
         let ends = [0..1, 100 << 10..101 << 10, MIB..MIB + 1];
         let n_requests = |file_bytes| remote(MIB).requests(file_bytes, &ends).len();
         assert_eq!([2 * MIB, 31 * MIB, 32 * MIB].map(n_requests), [1, 2, 3]);
+    }
+
+    #[test]
+    fn files_of_a_large_set_have_the_narrowest_gaps() {
+        let gap_bytes = |file_bytes| remote(MIB).for_set(100 * MIB).gap_bytes(file_bytes);
+        assert_eq!([MIB, 31 * MIB, 32 * MIB].map(gap_bytes), [SET_GAP_BYTES; 3]);
     }
 
     #[test]

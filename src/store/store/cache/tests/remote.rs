@@ -57,7 +57,10 @@ impl Setup {
         assert_eq!(read.expect("a piece"), [self.slice(first.range.clone())]);
         let pieces = std::slice::from_ref(&second);
         let file = self.file_without_sums();
-        let read = self.cache.read_summed(&file, pieces, Admission::Keep).await;
+        let read = self
+            .cache
+            .read_summed(self.cache.rule(), &file, pieces, Admission::Keep)
+            .await;
         assert_eq!(read.expect("a piece"), [self.slice(second.range)]);
         let ranges = std::slice::from_ref(&third.range);
         let read = self.cache.read_pieces(&self.file, ranges).await;
@@ -109,7 +112,7 @@ async fn small_file_of_a_set_is_read_whole_only_if_the_whole_set_is_small() {
         let rule = setup.cache.rule().for_set(n_files * MIB);
         let file = setup.file_without_sums();
         let pieces = [setup.piece(0), setup.piece(100_000)];
-        let read = (setup.cache).read_summed_by(rule, &file, &pieces, Admission::Spare);
+        let read = (setup.cache).read_summed(rule, &file, &pieces, Admission::Spare);
         let expected = pieces.clone().map(|piece| setup.slice(piece.range));
         assert_eq!(read.await.expect("two pieces"), expected);
         let counts = setup.counting.snapshot();
@@ -134,7 +137,7 @@ async fn piece_that_was_damaged_in_an_unverified_block_is_fetched_again() {
         let pieces = [setup.piece(start)];
         setup
             .cache
-            .read_summed(&file, &pieces, Admission::Keep)
+            .read_summed(setup.cache.rule(), &file, &pieces, Admission::Keep)
             .await
     };
     setup.damage(5 * BLOCK).await;
@@ -263,9 +266,10 @@ async fn no_fetch_that_began_before_a_clearing_adds_to_the_cache() {
     let fetch = setup.claim().expect("eight requests have paid");
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
     let pieces = [setup.piece(3 * BLOCK)];
-    let piece_read = setup
-        .cache
-        .read_summed(&setup.file, &pieces, Admission::Keep);
+    let piece_read =
+        setup
+            .cache
+            .read_summed(setup.cache.rule(), &setup.file, &pieces, Admission::Keep);
     let mut piece_read = Box::pin(piece_read);
     assert!(poll!(piece_read.as_mut()).is_pending());
     let second_pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
