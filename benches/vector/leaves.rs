@@ -6,16 +6,19 @@
 //! Rows of unit length are searched by cosine, others by Euclidean distance. Standard error gets the size of the index, and what
 //! a search would read from a store.
 
+#[path = "../../src/vector/leaves/tests/memory_tree.rs"]
+mod memory_tree;
 #[path = "../support/pipe.rs"]
 mod pipe;
 
 use std::sync::Arc;
 
 use elacsym_types::types::DistanceMetric;
-use elacsym_vector::executor::SerialExecutor;
 use elacsym_vector::ivf::DEFAULT_MISS_RATE;
-use elacsym_vector::leaves::{BuildOptions, Builder, Directory, Progress, Search};
+use elacsym_vector::leaves::{self, BuildOptions, JointSearch};
 use elacsym_vector::{PreparedQuery, TopK, kernel};
+
+use self::memory_tree::MemoryTree;
 
 const BUILD_MEMORY_BYTES: usize = 512 << 20;
 /// Ranges that are this close count as one request.
@@ -26,8 +29,7 @@ const COUNTED_QUERIES: usize = 200;
 struct Index {
     options: BuildOptions,
     vectors: Vec<f32>,
-    directory: Arc<Directory>,
-    leaves: Vec<u8>,
+    stored: MemoryTree,
 }
 
 impl Index {
@@ -46,33 +48,16 @@ impl Index {
             seed: 1,
             memory_bytes: BUILD_MEMORY_BYTES,
         };
-        let (numbers, mut builder, mut leaves) =
-            (Vec::from_iter(0..rows), Builder::new(options), Vec::new());
-        loop {
-            builder.push(&numbers, &vectors, &SerialExecutor);
-            let (bytes, progress) = builder.end_pass();
-            leaves.extend(bytes);
-            match progress {
-                Progress::NextPass(next) => builder = next,
-                Progress::Done(directory) => {
-                    return Self {
-                        options,
-                        vectors,
-                        directory: directory.into(),
-                        leaves,
-                    };
-                }
-            }
+        let numbers = Vec::from_iter(0..rows);
+        Self {
+            stored: MemoryTree::build(options, (&numbers, &vectors), 1, None),
+            options,
+            vectors,
         }
     }
 
     fn vector(&self, row: u32) -> &[f32] {
         &self.vectors[row as usize * self.options.dims..][..self.options.dims]
-    }
-
-    fn leaf(&self, leaf: u32) -> &[u8] {
-        let range = self.directory.range(leaf);
-        &self.leaves[range.start as usize..range.end as usize]
     }
 
     /// Returns the candidates, and overwrites `probed` with the leaves.
@@ -83,13 +68,13 @@ impl Index {
         miss_rate: f64,
         probed: &mut Vec<u32>,
     ) -> Vec<u32> {
-        let mut search = Search::new(Arc::clone(&self.directory), query, k, miss_rate);
+        let mut search = JointSearch::new(vec![Arc::clone(&self.stored.tree)], query, k, miss_rate);
         probed.clear();
         while let Some(round) = search.next_round() {
-            probed.extend(round);
-            search.scan(|leaf| self.leaf(leaf), |_| true);
+            probed.extend(&round[0]);
+            search.scan(0, |leaf| self.stored.leaf(leaf), |_| true);
         }
-        search.finish()
+        search.finish().into_iter().map(|(_, row)| row).collect()
     }
 
     fn rerank(&self, query: &[f32], k: usize, candidates: &[u32]) -> Vec<u64> {
@@ -112,7 +97,7 @@ impl Index {
         leaves.sort_unstable();
         let ranges: Vec<_> = leaves
             .iter()
-            .map(|leaf| self.directory.range(*leaf))
+            .map(|leaf| self.stored.tree.range(*leaf))
             .collect();
         let requests = ranges.chunk_by(|a, b| b.start - a.end <= MAX_GAP_BYTES);
         requests.fold((0, 0), |(count, bytes), joined| {
@@ -152,10 +137,10 @@ fn main() {
     let index = Index::build(vectors, dims);
     let megabytes = |bytes: usize| bytes as f64 / 1e6;
     eprintln!(
-        "leaf index: a directory of {:.1} MB, and {} leaves of {:.1} MB",
-        megabytes(index.directory.to_bytes().len()),
-        index.directory.leaves(),
-        megabytes(index.leaves.len()),
+        "leaf index: a root and pages of {:.1} MB, and {} leaves of {:.1} MB",
+        megabytes(index.stored.root.len() + index.stored.partitions.concat().len()),
+        index.stored.tree.probed_leaves_max(),
+        megabytes(index.stored.leaves.len()),
     );
     let prepare = |query: pipe::Query<'_>| {
         assert!(

@@ -1,23 +1,20 @@
 //! The goldens of vector indexes: their entries in the log and the manifest, a row map, and small stored indexes.
 //!
-//! A build is floating-point work, so stored indexes are searched and never compared with new bytes.
+//! The stored indexes have a directory, which only older releases write.
 
 use std::sync::Arc;
 
 use elacsym::error::Result;
 use elacsym::format::Slot;
 use elacsym::format::path::{self, SegmentFile};
-use elacsym::format::vector_index::{
-    DirectoryWriter, LeafDirectory, NumberedRow, decode_row_map, encode_row_map,
-};
+use elacsym::format::vector_index::{NumberedRow, TreeRoot, decode_row_map, encode_row_map};
 use elacsym::lsm::vector_index::{BuiltVectorIndex, IndexMember};
 use elacsym::lsm::{Entry, IndexedRows, RowNumbers, SegmentId, State, VectorIndex};
 use elacsym::types::{DistanceMetric, ObjectRef, WalSeq};
-use elacsym::vector::executor::SerialExecutor;
 use elacsym::vector::ivf::DEFAULT_MISS_RATE;
-use elacsym::vector::leaves::{BuildOptions, Builder, Progress, Search};
+use elacsym::vector::leaves::JointSearch;
 
-use super::{goldens, values};
+use super::values;
 
 /// Rows of each segment in `values`.
 const SEGMENT_ROWS: u64 = 100_000;
@@ -149,32 +146,6 @@ fn numbers() -> impl Iterator<Item = u32> {
     (0..ROWS).map(|position| 300 * position + 1)
 }
 
-/// Builds the files of the directory and the leaves.
-fn build(metric: DistanceMetric) -> (Vec<u8>, Vec<u8>) {
-    let rows: Vec<u32> = numbers().collect();
-    let vectors: Vec<f32> = numbers().flat_map(vector).collect();
-    let mut builder = Builder::new(BuildOptions {
-        metric,
-        dims: DIMS,
-        rows: ROWS,
-        seed: 1,
-        memory_bytes: 64 << 20,
-    });
-    let mut leaves = Vec::new();
-    let directory = loop {
-        builder.push(&rows, &vectors, &SerialExecutor);
-        let (run, progress) = builder.end_pass();
-        leaves.extend(run);
-        match progress {
-            Progress::NextPass(next) => builder = next,
-            Progress::Done(directory) => break *directory,
-        }
-    };
-    let mut writer = DirectoryWriter::default();
-    writer.add_leaves(&directory, &leaves);
-    (writer.finish(Some(&directory)), leaves)
-}
-
 #[test]
 fn golden_vector_index_of_each_metric_finds_the_nearest_row_among_few_candidates() {
     for (name, metric) in [
@@ -183,15 +154,15 @@ fn golden_vector_index_of_each_metric_finds_the_nearest_row_among_few_candidates
         ("dot", DistanceMetric::DotProduct),
     ] {
         let stem = format!("tests/golden/vector-index/v1.{name}");
-        let directory = goldens::read(&format!("{stem}.directory"), || build(metric).0);
-        let leaves = goldens::read(&format!("{stem}.leaves"), || build(metric).1);
+        let read = |kind| std::fs::read(format!("{stem}.{kind}")).expect("a golden file");
+        let [directory, leaves] = ["directory", "leaves"].map(read);
         let index = VectorIndex {
             leaves: vec![file(4, 0, leaves.len() as u64)],
             ..index()
         };
-        let opened = LeafDirectory::decode(&index, metric, DIMS, &directory);
+        let opened = TreeRoot::decode(&index, metric, DIMS, &directory);
         let opened = opened.expect("it decodes").expect("it has rows");
-        assert!(opened.directory.leaves() > 1, "{name}");
+        assert!(opened.tree.probed_leaves_max() > 1, "{name}");
         let leaf_bytes = |leaf: u32| {
             opened.locate(leaf).map_or(&leaves[..0], |location| {
                 let bytes = &leaves[location.range.start as usize..location.range.end as usize];
@@ -200,14 +171,14 @@ fn golden_vector_index_of_each_metric_finds_the_nearest_row_among_few_candidates
             })
         };
         for number in numbers().step_by(7) {
-            let directory = Arc::clone(&opened.directory);
-            let mut search = Search::new(directory, &vector(number), 1, DEFAULT_MISS_RATE);
+            let trees = vec![Arc::clone(&opened.tree)];
+            let mut search = JointSearch::new(trees, &vector(number), 1, DEFAULT_MISS_RATE);
             while search.next_round().is_some() {
-                search.scan(leaf_bytes, |_| true);
+                search.scan(0, leaf_bytes, |_| true);
             }
             let candidates = search.finish();
             assert!(
-                candidates.contains(&number) && candidates.len() <= ROWS as usize / 8,
+                candidates.contains(&(0, number)) && candidates.len() <= ROWS as usize / 8,
                 "{name}, row {number}: {candidates:?}"
             );
         }

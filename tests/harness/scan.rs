@@ -160,10 +160,6 @@ impl Scan {
             .collect()
     }
 
-    pub fn has_tree(&self) -> bool {
-        self.traces().iter().any(|traces| traces.is_of_tree)
-    }
-
     /// Names the objects that hold a mark, each with one of them.
     pub fn find(&self, marks: &[Mark]) -> BTreeMap<String, Mark> {
         let (files, mut holders) = (self.traces(), BTreeMap::new());

@@ -32,7 +32,7 @@ pub struct Traces {
     centroids: Vec<Point>,
     pub codes: Vec<u64>,
     /// Whether it is a root or has pages.
-    pub is_of_tree: bool,
+    is_of_tree: bool,
 }
 
 struct Reader<'a>(&'a [u8]);

@@ -54,7 +54,7 @@ const VECTOR_SEEDS: SeedCounts = SeedCounts {
     full: 100,
 };
 const LOAD_SEEDS: SeedCounts = SeedCounts {
-    default: 10,
+    default: 30,
     full: 100,
 };
 /// Seeds within which a broken store must be detected.

@@ -1,4 +1,4 @@
-//! The files of a vector index that spans segments: its directory, and the maps from its row numbers to the rows of a segment.
+//! The files of a vector index that spans segments: its root, and the maps from its row numbers to the rows of a segment.
 //!
 //! Format: `docs/format/vector-index.md`.
 
@@ -13,56 +13,12 @@ use crate::error::{Error, Fact, Result};
 use crate::lsm::vector_index::{LEVEL, TREE_LEVEL};
 use crate::lsm::{IndexedRows, VectorIndex};
 use crate::types::DistanceMetric;
-use crate::vector::leaves::{Directory, Tree};
+use crate::vector::leaves::Tree;
 
 pub use crate::lsm::segment::LeafLocation;
 
-/// Collects the checksums of the leaves as they are written, and encodes the directory file.
-#[derive(Debug, Default)]
-pub struct DirectoryWriter {
-    checksums: Vec<u32>,
-    written_bytes: u64,
-}
-
-impl DirectoryWriter {
-    /// Adds the next run of whole leaves.
-    pub fn add_leaves(&mut self, directory: &Directory, run: &[u8]) {
-        for leaf in self.checksums.len()..directory.leaves() {
-            // Leaves are numbered by `u32`.
-            let range = directory.range(leaf as u32);
-            let offset = |position: u64| (position - self.written_bytes) as usize;
-            let Some(bytes) = run.get(offset(range.start)..offset(range.end)) else {
-                break;
-            };
-            self.checksums.push(crc32c::crc32c(bytes));
-        }
-        self.written_bytes += run.len() as u64;
-    }
-
-    /// Adds the next leaf.
-    pub fn add_leaf(&mut self, leaf: &[u8]) {
-        self.checksums.push(crc32c::crc32c(leaf));
-        self.written_bytes += leaf.len() as u64;
-    }
-
-    /// Encodes the file. `directory` is `None` if no row has a vector.
-    pub fn finish(self, directory: Option<&Directory>) -> Vec<u8> {
-        let mut payload = (self.checksums.len() as u32).to_le_bytes().to_vec();
-        payload.extend(self.checksums.into_iter().flat_map(u32::to_le_bytes));
-        payload.extend(directory.map(Directory::to_bytes).unwrap_or_default());
-        frame::seal_at(ObjectKind::VectorDirectory, LEVEL, &payload)
-    }
-}
-
-/// The decoded directory file.
-#[derive(Debug)]
-pub struct LeafDirectory {
-    /// The centroids and the sizes of the leaves.
-    pub directory: Arc<Directory>,
-    /// The crc32c of each leaf.
-    checksums: Vec<u32>,
-    files: LeafFiles,
-}
+/// The payload of a directory without leaves.
+const EMPTY_DIRECTORY: [u8; 4] = [0; 4];
 
 /// The decoded root of a tree.
 #[derive(Debug)]
@@ -76,8 +32,18 @@ pub struct TreeRoot {
 #[derive(Debug)]
 struct LeafFiles(Vec<u64>);
 
-impl LeafDirectory {
-    /// Decodes the directory file of `index`; `None` if no row has a vector.
+impl TreeRoot {
+    /// Encodes the file of a root.
+    pub fn seal(root: &[u8]) -> Vec<u8> {
+        frame::seal_at(ObjectKind::VectorTree, TREE_LEVEL, root)
+    }
+
+    /// Encodes the file that stands for the root if no row has a vector.
+    pub fn seal_empty() -> Vec<u8> {
+        frame::seal_at(ObjectKind::VectorDirectory, LEVEL, &EMPTY_DIRECTORY)
+    }
+
+    /// Decodes the root of `index`, or the directory of an index from before trees; `None` if no row has a vector.
     ///
     /// Errors: `Corrupted` naming the file; `Unavailable` for an unknown format.
     pub fn decode(
@@ -87,53 +53,22 @@ impl LeafDirectory {
         bytes: &[u8],
     ) -> Result<Option<Self>> {
         let key = index.key();
-        let payload = open(key, ObjectKind::VectorDirectory, bytes)?;
-        let mut cursor = Cursor::new(key, payload);
-        let n_leaves = cursor.u32()? as usize;
-        if n_leaves == 0 && cursor.is_empty() && index.leaves.is_empty() {
-            return Ok(None);
-        }
-        let checksums = cursor.bytes(n_leaves.saturating_mul(4))?;
-        let directory_bytes = payload.get(4 + checksums.len()..).unwrap_or_default();
-        let directory = Directory::from_bytes(metric, dims, directory_bytes)
-            .map_err(|error| in_object(error, key))?;
-        if directory.leaves() != n_leaves {
-            return Err(corrupt(key, "leaves", n_leaves, directory.leaves()));
-        }
-        let checksums = checksums.as_chunks().0.iter();
-        Ok(Some(Self {
-            files: LeafFiles::new(index, directory.leaf_bytes())?,
-            directory: Arc::new(directory),
-            checksums: checksums.map(|sum| u32::from_le_bytes(*sum)).collect(),
-        }))
-    }
-
-    /// Locates a leaf; `None` if it is empty or there is no such leaf.
-    pub fn locate(&self, leaf: u32) -> Option<LeafLocation> {
-        let checksum = *self.checksums.get(leaf as usize)?;
-        self.files.locate(self.directory.range(leaf), checksum)
-    }
-}
-
-impl TreeRoot {
-    /// Encodes the file of a root.
-    pub fn seal(root: &[u8]) -> Vec<u8> {
-        frame::seal_at(ObjectKind::VectorTree, TREE_LEVEL, root)
-    }
-
-    /// Decodes the root of `index`. Errors: `Corrupted` naming the file; `Unavailable` for an unknown format.
-    pub fn decode(
-        index: &VectorIndex,
-        metric: DistanceMetric,
-        dims: usize,
-        bytes: &[u8],
-    ) -> Result<Self> {
-        let key = index.key();
-        let payload = open(key, ObjectKind::VectorTree, bytes)?;
-        let tree =
-            Tree::from_bytes(metric, dims, payload).map_err(|error| in_object(error, key))?;
-        let pages = index.tree.iter().flat_map(|tree| &tree.pages);
-        if !pages.map(|file| &file.bytes).eq(tree.partition_bytes()) {
+        let tree = if index.tree.is_some() {
+            Tree::from_bytes(metric, dims, open(key, ObjectKind::VectorTree, bytes)?)
+        } else {
+            let payload = open(key, ObjectKind::VectorDirectory, bytes)?;
+            if payload == EMPTY_DIRECTORY && index.leaves.is_empty() {
+                return Ok(None);
+            }
+            Tree::from_directory(metric, dims, payload)
+        };
+        let tree = tree.map_err(|error| in_object(error, key))?;
+        if !index
+            .pages()
+            .iter()
+            .map(|file| &file.bytes)
+            .eq(tree.partition_bytes())
+        {
             return Err(corrupt(
                 key,
                 "partitions",
@@ -141,13 +76,10 @@ impl TreeRoot {
                 "others",
             ));
         }
-        let leaf_bytes = tree
-            .leaf(tree.outlier_leaf())
-            .map_or(0, |(range, _)| range.end);
-        Ok(Self {
-            files: LeafFiles::new(index, leaf_bytes)?,
+        Ok(Some(Self {
+            files: LeafFiles::new(index, tree.leaf_bytes())?,
             tree: Arc::new(tree),
-        })
+        }))
     }
 
     /// Locates a leaf; `None` if it is empty or its page is not loaded.

@@ -24,11 +24,8 @@ pub struct LoadJob {
     pub segment_bytes: u64,
     /// The largest segment, in rows.
     pub segment_rows: u64,
-    /// The most rows that one worker indexes by itself; 0 without vectors.
+    /// The most rows that one worker indexes by itself; 0 if the load gets no vector index.
     pub index_rows: u64,
-    /// Whether more rows get a tree, and not several indexes.
-    #[serde(default)]
-    pub builds_trees: bool,
     /// A segment that is never published, and whose centroids the others reuse.
     pub sample: Option<Segment>,
 }

@@ -75,15 +75,15 @@ impl Segment {
 pub struct VectorIndex {
     /// The vector attribute.
     pub attribute: AttrId,
-    /// The index numbers its rows from 0 to below this. Unless it is a tree, this includes the [room](Self::room) for appended rows.
+    /// The index numbers its rows from 0 to below this.
     pub numbers: u32,
     /// Rows that were live when it was built, or the policy's estimate of them if that was lower.
     pub live_rows: u64,
-    /// The directory file.
+    /// The file of the root, or the directory of an index that is no tree.
     pub directory: ObjectRef,
     /// The files of leaves, in order.
     pub leaves: Vec<ObjectRef>,
-    /// Present if it is a tree, whose root `directory` then is.
+    /// Absent if no row has a vector, and in an index that an older release built in one piece.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tree: Option<TreeFiles>,
 }
@@ -118,12 +118,19 @@ impl VectorIndex {
 
     /// The number of rows that may still be appended before it is trained again.
     pub fn room(&self) -> u64 {
-        match &self.tree {
-            Some(tree) => tree.room,
-            None => {
-                u64::from(self.numbers).saturating_sub(Self::numbers_for(self.live_rows, 0).into())
-            }
-        }
+        self.tree.as_ref().map_or(0, |tree| tree.room)
+    }
+
+    /// The file of pages of each partition.
+    pub fn pages(&self) -> &[ObjectRef] {
+        self.tree.as_ref().map_or(&[], |tree| &tree.pages)
+    }
+
+    /// Whether searches load only the pages that they need, and servers divide the leaves. The pages of a smaller index are read with
+    /// its root, which saves a round trip.
+    pub fn is_large(&self) -> bool {
+        const SMALL_PARTITIONS_MAX: usize = 2;
+        self.pages().len() > SMALL_PARTITIONS_MAX
     }
 
     /// The size of all leaves.
@@ -133,17 +140,10 @@ impl VectorIndex {
 
     /// The files of the index itself, without row maps.
     pub fn files(&self) -> impl Iterator<Item = &ObjectRef> {
-        let pages = self.tree.iter().flat_map(|tree| &tree.pages);
         [&self.directory]
             .into_iter()
             .chain(&self.leaves)
-            .chain(pages)
-    }
-
-    /// The numbers of an index with some room. Half as many again as are live are set aside, or deleted rows would count as room.
-    pub fn numbers_for(live_rows: u64, room: u64) -> u32 {
-        let numbers = live_rows.saturating_add(live_rows / 2).saturating_add(room);
-        u32::try_from(numbers).unwrap_or(u32::MAX)
+            .chain(self.pages())
     }
 }
 

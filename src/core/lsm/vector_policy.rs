@@ -18,15 +18,6 @@ const ROOM_PERCENT: u64 = 150;
 /// The share of an index's rows, in percent, that must still be live. Searches scan the others in vain.
 const LIVE_PERCENT_MIN: u64 = 75;
 
-/// An index of up to this many partitions is built in one piece.
-const WHOLE_PARTITIONS: u64 = 2;
-/// An index from before trees becomes one if it has this many entries for each row that it may have. No new one does.
-const OVERSIZED_ENTRIES_PER_ROW: u64 = 8;
-/// The unused entries that even the smallest index may have.
-const PADDING_ENTRIES: u64 = 1_024;
-/// Bytes of an entry beside its signs.
-const ENTRY_EXTRA_BYTES: u64 = 12;
-
 /// The sizes of vector indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexSizes {
@@ -34,16 +25,8 @@ pub struct IndexSizes {
     pub min_rows: u64,
     /// Maximum rows of an index, unless one segment has more.
     pub max_rows: u64,
-    /// The rows of a partition; `None` if no trees are built.
-    pub partition_rows: Option<u64>,
-}
-
-impl IndexSizes {
-    /// The most rows of an index that is no tree.
-    pub fn whole_rows(self) -> u64 {
-        self.partition_rows
-            .map_or(self.max_rows, |rows| WHOLE_PARTITIONS * rows)
-    }
+    /// The rows of a partition.
+    pub partition_rows: u64,
 }
 
 /// A planned build. It covers every row of its inputs that no remaining index covers.
@@ -91,15 +74,10 @@ impl<'a> Tier<'a> {
         })
     }
 
-    /// Whether it should be trained again even without new rows. Its leaves tell its size, since many rows may lack a vector.
-    fn is_due(&self, sizes: IndexSizes, dims: u64) -> bool {
-        let entry_bytes = dims.next_multiple_of(64) / 8 + ENTRY_EXTRA_BYTES;
-        let is_oversized = |index: &Arc<VectorIndex>| {
-            let n_entries = index.leaf_bytes() / entry_bytes;
-            index.tree.is_none()
-                && n_entries > OVERSIZED_ENTRIES_PER_ROW * sizes.whole_rows() + PADDING_ENTRIES
-        };
-        self.is_worn() || (sizes.partition_rows.is_some() && self.index.is_some_and(is_oversized))
+    /// Whether it should be trained again even without new rows. That also converts an index from before trees.
+    fn is_due(&self) -> bool {
+        let is_old = |index: &Arc<VectorIndex>| index.tree.is_none() && !index.leaves.is_empty();
+        self.is_worn() || self.index.is_some_and(is_old)
     }
 
     /// Whether a quarter of the rows that the index was trained on have been replaced, once `new_rows` are appended.
@@ -112,16 +90,9 @@ impl<'a> Tier<'a> {
         })
     }
 
-    fn has_room_for(&self, rows: u64, sizes: IndexSizes) -> bool {
-        let keeps_its_form = |index: &VectorIndex| match (&index.tree, sizes.partition_rows) {
-            (Some(_), partition_rows) => partition_rows.is_some(),
-            (None, None) => true,
-            (None, Some(_)) => self.live_rows + rows <= sizes.whole_rows(),
-        };
-        !self.is_worn()
-            && self
-                .index
-                .is_some_and(|index| rows <= index.room() && keeps_its_form(index))
+    fn has_room_for(&self, rows: u64) -> bool {
+        let tree = self.index.and_then(|index| index.tree.as_ref());
+        !self.is_worn() && tree.is_some_and(|tree| rows <= tree.room)
     }
 }
 
@@ -192,12 +163,7 @@ pub fn pick_build(
     let mut attributes = state.schema.vectors().into_iter();
     attributes.find_map(|(_, attribute)| match attribute.kind {
         AttributeType::Vector { dims, .. } if state.schema.index_metric(attribute.id).is_some() => {
-            pick_for(
-                state,
-                (attribute.id, dims.into()),
-                sizes(dims as usize),
-                &is_available,
-            )
+            pick_for(state, attribute.id, sizes(dims as usize), &is_available)
         }
         _ => None,
     })
@@ -205,7 +171,7 @@ pub fn pick_build(
 
 fn pick_for(
     state: &State,
-    (attribute, dims): (AttrId, u64),
+    attribute: AttrId,
     sizes: IndexSizes,
     is_available: &dyn Fn(SegmentId) -> bool,
 ) -> Option<IndexJob> {
@@ -230,13 +196,13 @@ fn pick_for(
     tiers.insert(0, new_tier);
     let mut rows_below = 0_u64;
     for (position, tier) in tiers.iter().enumerate() {
-        let ratio = match tier.has_room_for(rows_below, sizes) {
+        let ratio = match tier.has_room_for(rows_below) {
             true => APPEND_RATIO,
             false => TIER_RATIO,
         };
         let is_within_ratio = tier.live_rows <= rows_below.saturating_mul(ratio) && position > 0;
         rows_below += tier.live_rows;
-        if (is_within_ratio || tier.is_due(sizes, dims))
+        if (is_within_ratio || tier.is_due())
             && (sizes.min_rows..=sizes.max_rows).contains(&rows_below)
         {
             n_merged = position + 1;
@@ -259,8 +225,7 @@ fn pick_for(
     Some(IndexJob {
         attribute,
         inputs,
-        base: (largest_tier.index.cloned())
-            .filter(|_| largest_tier.has_room_for(other_rows, sizes)),
+        base: (largest_tier.index.cloned()).filter(|_| largest_tier.has_room_for(other_rows)),
         is_base_stale: largest_tier.is_stale(other_rows),
         replaced: replaced.map(|index| index.key().to_owned()).collect(),
     })
@@ -271,24 +236,26 @@ mod tests {
     use super::*;
     use crate::lsm::tests::segment;
     use crate::lsm::vector_index::tests::index;
-    use crate::lsm::{IndexedRows, Rotation, RowNumbers};
+    use crate::lsm::{IndexedRows, Rotation, RowNumbers, TreeFiles};
     use crate::types::{NamespaceSchema, VectorElement};
 
     const SIZES: IndexSizes = IndexSizes {
         min_rows: 100,
         max_rows: 50_000,
-        partition_rows: None,
+        partition_rows: 10_000,
     };
 
-    /// Rows, deleted rows, and the name of the index, or an empty one. An index with a capital letter has its initial room.
+    /// Rows, deleted rows, and the name of the index, or an empty one. A capital letter has its initial room, and `old` is no tree.
     type Shape = (u32, u64, &'static str);
 
     fn named_index(name: &str, rows: u32) -> Arc<VectorIndex> {
         let mut index = index(name, rows);
-        if name.starts_with(char::is_uppercase) {
-            Arc::make_mut(&mut index).numbers =
-                VectorIndex::numbers_for(rows.into(), initial_room(rows.into()));
-        }
+        let has_room = name.starts_with(char::is_uppercase);
+        let tree = TreeFiles {
+            pages: vec![index.directory.clone()],
+            room: u64::from(has_room) * initial_room(rows.into()),
+        };
+        Arc::make_mut(&mut index).tree = (name != "old").then_some(tree);
         index
     }
 
@@ -368,22 +335,16 @@ mod tests {
     }
 
     #[test]
-    fn whole_index_takes_appends_only_until_it_would_be_a_tree() {
-        let sizes = IndexSizes {
-            partition_rows: Some(5_300),
-            ..SIZES
-        };
-        for (n_new, expected) in [(600, "01A+A"), (601, "1"), (1_000, "01A")] {
-            let state = state(&[(10_000, 0, "A"), (n_new, 0, "")]);
-            assert_eq!(summary(pick_build(&state, |_| sizes, |_| true)), expected);
+    fn index_from_before_trees_is_trained_again_and_never_appended_to() {
+        let cases: [(&[Shape], &str); 3] = [
+            (&[(10_000, 0, "old")], "0old"),
+            (&[(10_000, 0, "old"), (600, 0, "")], "01old"),
+            (&[(10_000, 0, "A"), (200, 0, "old")], "1old"),
+        ];
+        for (shapes, expected) in cases {
+            let job = pick_build(&state(shapes), |_| SIZES, |_| true);
+            assert_eq!(summary(job), expected, "{shapes:?}");
         }
-    }
-
-    #[test]
-    fn deleted_rows_that_an_index_still_numbers_are_no_room() {
-        let mut index = index("a", 1_300);
-        Arc::make_mut(&mut index).live_rows = 1_000;
-        assert_eq!(index.room(), 0);
     }
 
     #[test]

@@ -63,7 +63,7 @@ pub(crate) use self::upload::{
     SEAL_MEMORY_FACTOR, describe_segment, seal_tail, store_bitmap, store_deletions, upload_segment,
 };
 pub(crate) use self::vector_index::{
-    advance_unpublished, index_unpublished, run_task, run_task_for_peer,
+    advance_unpublished, index_unpublished, run_shared_task, run_task_for_peer,
 };
 
 /// Starts the work that a commit left due. Call it before the next await, so that cancellation cannot skip it.

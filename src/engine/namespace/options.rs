@@ -163,21 +163,15 @@ impl EngineOptions {
         self.check_level("the source", needed)
     }
 
-    /// The sizes of the vector indexes that this node builds; `None` if its format level has none.
+    /// The sizes of the vector indexes that this node builds; `None` if its format level has no trees.
     pub(crate) fn vector_index_sizes(&self) -> Option<impl Fn(usize) -> IndexSizes + Copy + use<>> {
         let (options, level) = (self.vector_index, self.format_level);
-        (level >= vector_index::LEVEL).then_some(move |dims| {
-            let (memory, has_trees) = (options.build_memory(), level >= vector_index::TREE_LEVEL);
-            let partition_rows = options
-                .partition_rows
-                .min((BuildOptions::max_partition_rows(memory, dims) / 2).into());
+        (level >= vector_index::TREE_LEVEL).then_some(move |dims| {
+            let max_partition_rows = BuildOptions::max_partition_rows(options.build_memory(), dims);
             IndexSizes {
                 min_rows: options.min_rows.max(1),
-                max_rows: match has_trees {
-                    true => limits::VECTOR_INDEX_ROWS_MAX,
-                    false => BuildOptions::max_rows_at(memory, dims).into(),
-                },
-                partition_rows: has_trees.then_some(partition_rows.max(1)),
+                max_rows: limits::VECTOR_INDEX_ROWS_MAX,
+                partition_rows: options.partition_rows.clamp(1, max_partition_rows),
             }
         })
     }
@@ -263,7 +257,7 @@ pub struct VectorIndexOptions {
     pub min_rows: u64,
     /// Working memory of a build, bytes.
     pub build_bytes: u64,
-    /// Rows in a partition, if `build_bytes` allows so many. An index of up to twice as many is built in one piece.
+    /// Rows in a partition, if `build_bytes` allows so many.
     pub partition_rows: u64,
     /// Time for which the segments must stay unchanged before a build, in milliseconds.
     pub quiet_ms: u64,

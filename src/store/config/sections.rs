@@ -309,7 +309,7 @@ pub struct VectorIndexSettings {
     pub min_rows: u64,
     /// Working memory of a build, bytes. Default 0: a share of the memory limit. Less makes smaller partitions.
     pub build_bytes: u64,
-    /// Rows in a partition. Default 1,048,576. An index of up to twice as many is built in one piece.
+    /// Rows in a partition. Default 1,048,576.
     pub partition_rows: u64,
 }
 

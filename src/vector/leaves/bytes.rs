@@ -31,6 +31,11 @@ impl<'a> Reader<'a> {
         Ok(u32::from_le_bytes(self.read_bytes(1, 4)?.as_chunks().0[0]))
     }
 
+    pub(super) fn words(&mut self, count: usize) -> Result<Vec<u32>> {
+        let words = self.read_bytes(count, 4)?.as_chunks().0.iter();
+        Ok(words.map(|bytes| u32::from_le_bytes(*bytes)).collect())
+    }
+
     pub(super) fn floats(&mut self, count: usize) -> Result<Vec<f32>> {
         let floats = self.read_bytes(count, 4)?.as_chunks().0.iter();
         let floats: Vec<f32> = floats.map(|bytes| f32::from_le_bytes(*bytes)).collect();

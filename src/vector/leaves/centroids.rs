@@ -26,61 +26,70 @@ pub(super) struct Centroids {
 }
 
 impl Centroids {
-    /// Creates a list without centroids.
-    pub(super) fn empty(dims: usize, bits: RowCodeBits) -> Self {
-        Self {
-            dims,
-            bits,
-            mean_codes: Vec::new(),
-            codes: Vec::new(),
-            scan: Vec::new(),
-            biases: Vec::new(),
-            group_biases: Vec::new(),
-        }
-    }
-
-    /// Encodes `points`, `[n, dims]`, which begin with its own. Those keep their codes; the others are moved to where theirs decode.
-    pub(super) fn extended(&self, points: &mut [f32], biases: Vec<f32>) -> Self {
-        let (dims, bits) = (self.dims, self.bits);
-        let (mut mean_codes, mut codes) = (self.mean_codes.clone(), self.codes.clone());
-        let (zero, mut scan, mut scan_code) = (vec![0.0; dims], Vec::new(), Vec::new());
-        let groups = points.chunks_mut(BLOCK_ROWS * dims);
-        for (number, (group, biases)) in groups.zip(biases.chunks(BLOCK_ROWS)).enumerate() {
-            let mean = if number < self.groups() {
-                self.group_mean(number)
-            } else {
-                let mut mean = outliers::mean(group, dims);
-                snap(&zero, &mut mean, RowCodeBits::Eight, &mut mean_codes);
-                mean
-            };
-            let mut block = vec![0; scan_bytes(BLOCK_ROWS, dims)];
-            clear_block(&mut block);
-            let mut encoder = ScanEncoder::new(&mean);
-            for (position, (point, bias)) in group.chunks_exact_mut(dims).zip(biases).enumerate() {
-                if number * BLOCK_ROWS + position >= self.len() {
-                    snap(&mean, point, bits, &mut codes);
-                } else if !has_scan_code(self.scan_block(number), position) {
-                    continue;
-                }
-                scan_code.clear();
-                encoder.append(&mean, point, *bias, &mut scan_code);
-                put_scan_code(&scan_code, position, &mut block);
+    /// Encodes `points`, `[n, dims]`, and moves each to where its code decodes.
+    pub(super) fn new(
+        dims: usize,
+        bits: RowCodeBits,
+        points: &mut [f32],
+        biases: Vec<f32>,
+    ) -> Self {
+        let zero = vec![0.0; dims];
+        let mut mean_codes = Vec::new();
+        let mut codes = Vec::new();
+        for group in points.chunks_mut(BLOCK_ROWS * dims) {
+            let mut mean = outliers::mean(group, dims);
+            snap(&zero, &mut mean, RowCodeBits::Eight, &mut mean_codes);
+            for point in group.chunks_exact_mut(dims) {
+                snap(&mean, point, bits, &mut codes);
             }
-            scan.extend(block);
         }
-        Self {
+        let mut centroids = Self {
             dims,
             bits,
             mean_codes,
             codes,
-            scan,
+            scan: Vec::new(),
             group_biases: group_biases(&biases),
             biases,
-        }
+        };
+        centroids.scan = centroids.encode_scan(points, |_| true);
+        centroids
     }
 
-    /// Completes the last group with fillers, so that further centroids get a mean that is near them. A filler repeats a centroid
-    /// of its group, but has no scan code and so is never ranked.
+    /// The same centroids with other biases.
+    pub(super) fn with_biases(&self, biases: Vec<f32>) -> Self {
+        let mut centroids = Self {
+            group_biases: group_biases(&biases),
+            biases,
+            ..self.clone()
+        };
+        centroids.scan = centroids.encode_scan(&self.points(), |leaf| self.is_ranked(leaf));
+        centroids
+    }
+
+    /// Encodes the scan blocks of the decoded `points`. A leaf that fails `is_ranked` gets no code.
+    fn encode_scan(&self, points: &[f32], is_ranked: impl Fn(usize) -> bool) -> Vec<u8> {
+        let mut scan = Vec::new();
+        let mut code = Vec::new();
+        for (number, group) in points.chunks(BLOCK_ROWS * self.dims).enumerate() {
+            let mean = self.group_mean(number);
+            let mut encoder = ScanEncoder::new(&mean);
+            let mut block = vec![0; scan_bytes(BLOCK_ROWS, self.dims)];
+            clear_block(&mut block);
+            for (position, point) in group.chunks_exact(self.dims).enumerate() {
+                let leaf = number * BLOCK_ROWS + position;
+                if is_ranked(leaf) {
+                    code.clear();
+                    encoder.append(&mean, point, self.biases[leaf], &mut code);
+                    put_scan_code(&code, position, &mut block);
+                }
+            }
+            scan.extend(block);
+        }
+        scan
+    }
+
+    /// Completes the last group with fillers. A filler repeats a centroid of its group, but has no scan code and so is never ranked.
     pub(super) fn in_whole_groups(&self) -> Self {
         let mut whole = self.clone();
         let last_group = self.len() / BLOCK_ROWS * BLOCK_ROWS..self.len();
@@ -112,9 +121,11 @@ impl Centroids {
 
     /// The number of centroids that are no fillers.
     pub(super) fn n_ranked(&self) -> usize {
-        let is_ranked =
-            |leaf: &usize| has_scan_code(self.scan_block(leaf / BLOCK_ROWS), leaf % BLOCK_ROWS);
-        (0..self.len()).filter(is_ranked).count()
+        (0..self.len()).filter(|leaf| self.is_ranked(*leaf)).count()
+    }
+
+    fn is_ranked(&self, leaf: usize) -> bool {
+        has_scan_code(self.scan_block(leaf / BLOCK_ROWS), leaf % BLOCK_ROWS)
     }
 
     pub(super) fn group_mean(&self, group: usize) -> Vec<f32> {
@@ -127,17 +138,15 @@ impl Centroids {
         mean
     }
 
-    /// Decodes all centroids, `[n, dims]`, and appends `others`.
-    pub(super) fn points_followed_by(&self, others: &[f32]) -> Vec<f32> {
-        let mut points = Vec::with_capacity(self.len() * self.dims + others.len());
-        points.resize(self.len() * self.dims, 0.0);
+    /// Decodes all centroids, `[n, dims]`.
+    pub(super) fn points(&self) -> Vec<f32> {
+        let mut points = vec![0.0; self.len() * self.dims];
         for (number, group) in points.chunks_mut(BLOCK_ROWS * self.dims).enumerate() {
             let mean = self.group_mean(number);
             for (point, leaf) in group.chunks_exact_mut(self.dims).zip(number * BLOCK_ROWS..) {
                 decode_point(&mean, self.code(leaf), point);
             }
         }
-        points.extend_from_slice(others);
         points
     }
 

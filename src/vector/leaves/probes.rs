@@ -1,7 +1,9 @@
 //! The leaves in the order in which one query probes them, ranked in stages as far as they are needed.
 
-use super::index::LeafIndex;
+use std::sync::Arc;
+
 use super::ranking::{Probe, Ranking, Stage};
+use super::tree::Tree;
 use crate::kernel;
 use crate::rabitq::CodeQuery;
 
@@ -9,8 +11,8 @@ use crate::rabitq::CodeQuery;
 const FIRST_STAGE_LEAVES: usize = 64;
 /// Groups that are scanned for each leaf ranked. In real embeddings, the best leaves of a query lie in many groups.
 const GROUPS_PER_LEAF: usize = 2;
-/// In a tree, where each group is a read, a stage scans at most this many groups, and one for two leaves.
-const TREE_GROUPS_BASE: usize = 96;
+/// Each group may be a read, so a stage scans at most this many groups, and one for two leaves.
+const GROUPS_BASE: usize = 96;
 /// Centroids that are scored by their finer codes for each leaf ranked.
 const SCORED_PER_LEAF: usize = 2;
 /// The factor on both in a thorough ranking.
@@ -19,7 +21,7 @@ const THOROUGH_FACTOR: usize = 8;
 /// The probes of one query. Their order does not depend on how far ahead they are ranked, nor on the pages that were loaded.
 #[derive(Debug)]
 pub(super) struct Probes {
-    index: LeafIndex,
+    tree: Arc<Tree>,
     ranking: Ranking,
     ranked: Vec<Probe>,
     /// The number of leaves that the last stage was to rank.
@@ -29,23 +31,23 @@ pub(super) struct Probes {
 }
 
 impl Probes {
-    pub(super) fn new(index: LeafIndex, query: &CodeQuery) -> Self {
+    pub(super) fn new(tree: Arc<Tree>, query: &CodeQuery) -> Self {
         let outliers = Probe {
-            leaf: index.leaves() as u32 - 1,
+            leaf: tree.outlier_leaf(),
             centroid_distance: kernel::norm_squared(query.placed()),
         };
-        let has_outliers = !index.range(outliers.leaf).is_empty();
+        let has_outliers = !tree.range(outliers.leaf).is_empty();
         Self {
-            ranking: start_ranking(&index, query),
+            ranking: start_ranking(&tree, query),
             ranked: has_outliers.then_some(outliers).into_iter().collect(),
-            index,
+            tree,
             stage_leaves: 0,
             earlier_leaves: None,
         }
     }
 
-    pub(super) fn index(&self) -> &LeafIndex {
-        &self.index
+    pub(super) fn tree(&self) -> &Tree {
+        &self.tree
     }
 
     /// Ranks the leaves after the first `n_probed` again, and thoroughly, unless that was done. Returns the number that it kept then.
@@ -53,7 +55,7 @@ impl Probes {
     /// Beyond the query's own region, many leaves are about as far, and their scan codes are too coarse to pick the best.
     pub(super) fn rank_thoroughly(&mut self, query: &CodeQuery, n_probed: usize) -> usize {
         let restart = || {
-            self.ranking = start_ranking(&self.index, query);
+            self.ranking = start_ranking(&self.tree, query);
             self.stage_leaves = 0;
             self.ranked.truncate(n_probed);
             let mut leaves: Vec<u32> = self.ranked.iter().map(|probe| probe.leaf).collect();
@@ -78,14 +80,14 @@ impl Probes {
     pub(super) fn missing_pages(&mut self, query: &CodeQuery, count: usize) -> Vec<u32> {
         loop {
             self.first(query, count);
-            let (LeafIndex::Tree(tree), false) = (&self.index, self.has_ranked(count)) else {
+            if self.has_ranked(count) {
                 return Vec::new();
-            };
-            let n_leaves = count.min(self.index.leaves()).next_power_of_two();
+            }
+            let n_leaves = count.min(self.tree.leaves()).next_power_of_two();
             let stage = self.stage(n_leaves.max(self.next_stage_leaves()));
             let groups = self.ranking.upcoming_groups(stage.n_groups);
             let groups: Vec<u32> = groups
-                .filter(|group| tree.group(*group).is_none())
+                .filter(|group| self.tree.group(*group).is_none())
                 .collect();
             // Another search may have loaded them meanwhile.
             if !groups.is_empty() {
@@ -95,7 +97,7 @@ impl Probes {
     }
 
     fn has_ranked(&self, count: usize) -> bool {
-        self.ranked.len() >= count || self.stage_leaves + 1 >= self.index.leaves()
+        self.ranked.len() >= count || self.stage_leaves + 1 >= self.tree.leaves()
     }
 
     fn next_stage_leaves(&self) -> usize {
@@ -104,10 +106,7 @@ impl Probes {
 
     fn stage(&self, n_ranked: usize) -> Stage {
         let factor = self.earlier_leaves.as_ref().map_or(1, |_| THOROUGH_FACTOR);
-        let n_groups = match self.index {
-            LeafIndex::Whole(_) => GROUPS_PER_LEAF * n_ranked,
-            LeafIndex::Tree(_) => (GROUPS_PER_LEAF * n_ranked).min(TREE_GROUPS_BASE + n_ranked / 2),
-        };
+        let n_groups = (GROUPS_PER_LEAF * n_ranked).min(GROUPS_BASE + n_ranked / 2);
         Stage {
             n_groups: factor * n_groups,
             n_scored: factor * SCORED_PER_LEAF * n_ranked,
@@ -118,23 +117,12 @@ impl Probes {
     /// Runs the next stage. Returns `false` if it needs pages that are not loaded.
     fn run_stage(&mut self, query: &CodeQuery) -> bool {
         let (stage, n_before) = (self.stage(self.next_stage_leaves()), self.ranked.len());
-        match &self.index {
-            LeafIndex::Whole(directory) => {
-                self.ranking
-                    .advance(&directory.centroids, query, stage, &mut self.ranked);
-            }
-            LeafIndex::Tree(tree) => {
-                if self
-                    .ranking
-                    .choose_groups(stage.n_groups)
-                    .any(|group| tree.group(group).is_none())
-                {
-                    return false;
-                }
-                self.ranking
-                    .advance(&**tree, query, stage, &mut self.ranked);
-            }
+        let is_missing = |group| self.tree.group(group).is_none();
+        if self.ranking.choose_groups(stage.n_groups).any(is_missing) {
+            return false;
         }
+        self.ranking
+            .advance(&*self.tree, query, stage, &mut self.ranked);
         self.stage_leaves = stage.n_ranked;
         if let Some(earlier_leaves) = &self.earlier_leaves {
             let is_repeated = |probe: &mut Probe| earlier_leaves.binary_search(&probe.leaf).is_ok();
@@ -146,9 +134,6 @@ impl Probes {
     }
 }
 
-fn start_ranking(index: &LeafIndex, query: &CodeQuery) -> Ranking {
-    match index {
-        LeafIndex::Whole(directory) => Ranking::new(&directory.centroids, query),
-        LeafIndex::Tree(tree) => Ranking::of_means(&tree.mean_codes, &tree.group_biases, query),
-    }
+fn start_ranking(tree: &Tree, query: &CodeQuery) -> Ranking {
+    Ranking::new(&tree.mean_codes, &tree.group_biases, query)
 }

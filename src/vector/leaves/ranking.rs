@@ -69,12 +69,8 @@ pub(super) struct Ranking {
 }
 
 impl Ranking {
-    pub(super) fn new(centroids: &Centroids, query: &CodeQuery) -> Self {
-        Self::of_means(&centroids.mean_codes, &centroids.group_biases, query)
-    }
-
     /// Starts a ranking from the code of each group's mean, and the mean of its biases.
-    pub(super) fn of_means(mean_codes: &[u8], group_biases: &[f32], query: &CodeQuery) -> Self {
+    pub(super) fn new(mean_codes: &[u8], group_biases: &[f32], query: &CodeQuery) -> Self {
         let norm_squared = kernel::norm_squared(query.placed());
         let codes = mean_codes.chunks_exact(RowCodeBits::Eight.row_bytes(query.placed().len()));
         let mean_distances: Vec<f32> = codes

@@ -98,6 +98,16 @@ impl Space {
         );
     }
 
+    /// Places `vectors`, `[n, dims]`, into `[n, padded_dims]`.
+    pub(crate) fn place_all(&self, vectors: &[f32]) -> Vec<f32> {
+        let mut placed = vec![0.0; vectors.len() / self.dims() * self.padded_dims()];
+        let placed_vectors = placed.chunks_exact_mut(self.padded_dims());
+        for (vector, placed_vector) in vectors.chunks_exact(self.dims()).zip(placed_vectors) {
+            self.place(vector, placed_vector);
+        }
+        placed
+    }
+
     #[inline(always)]
     fn centre(&self, vector: &[f32], out: &mut [f32]) {
         let scale = match self.metric {

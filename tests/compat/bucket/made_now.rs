@@ -3,7 +3,7 @@
 use elacsym::format::frame::NEWEST_LEVEL;
 
 use super::world::Folder;
-use super::{Golden, VERSIONS, block};
+use super::{Golden, VERSIONS, block, of_documents};
 use crate::objects::{KINDS, kind_of};
 
 #[test]
@@ -44,20 +44,31 @@ fn new_bucket_at_format_level_14_matches_the_golden_responses() {
     block(Golden::read("v16").answers_as_written(&bucket, "made now at level 14"));
 }
 
+/// Below level 11 the story builds no vector index, so the log of the namespace that had one is shorter.
+fn assert_documents_match(level: u16, version: &str) {
+    let made = block(Golden::make(level));
+    assert!(made.objects.keys().all(|key| kind_of(key) != "vix"));
+    for (step, mut expected, mut found) in
+        block(Golden::read(version).ask(&Folder::of(&made.objects)))
+    {
+        if step.path.contains("/indexed/") {
+            (expected.1, found.1) = (of_documents(expected.1), of_documents(found.1));
+        }
+        assert_eq!(found, expected, "level {level}: {step:?}");
+    }
+}
+
 #[test]
 fn new_bucket_at_format_level_10_matches_the_golden_responses() {
-    let bucket = Folder::of(&block(Golden::make(10)).objects);
-    block(Golden::read("v12").answers_as_written(&bucket, "made now at level 10"));
+    assert_documents_match(10, "v12");
 }
 
 #[test]
 fn new_bucket_at_format_level_9_matches_the_golden_responses() {
-    let bucket = Folder::of(&block(Golden::make(9)).objects);
-    block(Golden::read("v11").answers_as_written(&bucket, "made now at level 9"));
+    assert_documents_match(9, "v11");
 }
 
 #[test]
 fn new_bucket_at_format_level_6_matches_the_golden_responses() {
-    let bucket = Folder::of(&block(Golden::make(6)).objects);
-    block(Golden::read("v8").answers_as_written(&bucket, "made now at level 6"));
+    assert_documents_match(6, "v8");
 }

@@ -15,6 +15,7 @@ mod noted;
 mod partitioned;
 mod story;
 mod untyped;
+mod vector_indexes;
 mod worded;
 mod world;
 
@@ -387,31 +388,6 @@ fn golden_bucket_of_each_version_returns_the_same_results_after_compaction_and_g
 }
 
 #[test]
-fn golden_bucket_is_searched_by_its_vector_index_through_a_row_map() {
-    for version in versions_from("v8") {
-        let golden = Golden::read(version);
-        let files = golden.objects.keys().filter(|key| kind_of(key) == "vix");
-        let has_tree = versions_from("v13").any(|later| later == version);
-        assert!(
-            files.count() == 3 || has_tree,
-            "{version}: leaves, directory, row map"
-        );
-        let bucket = Folder::of(&golden.objects);
-        block(async {
-            let server = Server::on(&bucket, 70).await;
-            let query = indexed::nearest(10, 4);
-            assert!(server.probes_vector_index(&query).await, "{version}");
-            let query = partitioned::nearest(10, 4);
-            assert!(
-                !has_tree || server.probes_vector_index(&query).await,
-                "{version}"
-            );
-            server.finish().await;
-        });
-    }
-}
-
-#[test]
 fn golden_bucket_recognizes_the_model_of_its_embedding() {
     let mut other_model = embedded::model();
     other_model.revision = None;
@@ -491,37 +467,6 @@ fn golden_bucket_names_the_holders_that_an_erasure_has_marked() {
             let marked = holders.filter(|holder| holder["name"] == "early");
             assert_eq!(marked.count(), 2, "{version}: {receipt}");
             server.finish().await;
-        });
-    }
-}
-
-#[test]
-fn golden_bucket_gains_a_vector_index_and_answers_as_before() {
-    let nearest = json!({"rank_by": ["vector", "ANN", story::place(12)], "limit": 5});
-    let nearest = story::query(story::PLACES, nearest);
-    for version in versions_from("v2") {
-        let mut golden = Golden::read(version);
-        golden
-            .asked
-            .retain(|asked| asked["path"] == nearest.path.as_str());
-        assert!(!golden.asked.is_empty(), "{version}");
-        let bucket = Folder::of(&golden.objects);
-        block(async {
-            let server =
-                Server::with(&bucket, 80, |options| options.vector_index.min_rows = 100).await;
-            assert!(!server.probes_vector_index(&nearest).await, "{version}");
-            let (status, answer) = server.send(&story::compact(story::PLACES)).await;
-            assert_eq!(status, 200, "{version}: {answer}");
-            assert!(server.probes_vector_index(&nearest).await, "{version}");
-            server.finish().await;
-            for (_, expected, found) in golden.ask(&bucket).await {
-                assert_eq!(
-                    (found.0, of_documents(found.1)),
-                    (expected.0, of_documents(expected.1)),
-                    "{version}"
-                );
-            }
-            assert_eq!(bucket.faults().await, Vec::<String>::new(), "{version}");
         });
     }
 }

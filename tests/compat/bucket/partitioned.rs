@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::story::{Step, flush, query, step, write};
 
 const NAME: &str = "partitioned";
-/// No other namespace of the story has twice as many vectors.
+/// The index of this namespace has three partitions.
 pub(super) const PARTITION_ROWS: u64 = 256;
 
 /// Five rows surround each point, far from all others, so approximate search finds exactly those. 520 are enough for codes.

@@ -1,6 +1,7 @@
-//! A kill at each step of the build of a vector index, and of an append to one.
+//! A kill at each step of the build of a vector index, of an append to one, and of the conversion of an old one.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::died;
+use super::stage::copy_tree;
 use crate::client::{Client, Values};
 use crate::kills::nothing_else_is_left;
 use crate::left::count;
@@ -25,8 +27,8 @@ const SETTINGS: [&str; 3] = [
 ];
 /// With so few segments, this merges nothing and builds the index.
 const BUILD: &str = "compact?if_needed=true";
-/// The claim, the leaves, the directory and the commit.
-const STEPS: [(&str, u32); 4] = [("k1", 1), ("k2", 1), ("k2", 2), ("k3", 1)];
+/// The claim, the leaves, the pages, the root and the commit.
+const STEPS: [(&str, u32); 5] = [("k1", 1), ("k2", 1), ("k2", 2), ("k2", 3), ("k3", 1)];
 /// Timeout, in `TICK`s, for the claim of the dead server to expire.
 const TICKS: u32 = 1_200;
 const TICK: Duration = Duration::from_millis(50);
@@ -103,7 +105,71 @@ fn kill_and_recover(order: &str, is_append: bool) {
     check_search(&client, &values, order);
     restarted.kill();
     nothing_else_is_left(directory.path(), 1 + u64::from(is_append));
-    assert_eq!(count(&directory.path().join("data"), ".vix"), 2, "{order}");
+    // An append may add a partition, with its leaves and pages.
+    let n_files = count(&directory.path().join("data"), ".vix");
+    assert!(
+        n_files == 3 || (is_append && n_files == 5),
+        "{order}: {n_files}"
+    );
+}
+
+#[test]
+fn failpoint_at_each_step_of_a_conversion_changes_no_answer_and_leaves_no_garbage() {
+    if super::lacks_failpoints(
+        "failpoint_at_each_step_of_a_conversion_changes_no_answer_and_leaves_no_garbage",
+    ) {
+        return;
+    }
+    thread::scope(|scope| {
+        for (point, hit) in STEPS {
+            scope.spawn(move || {
+                for action in ["die-before", "die-after"] {
+                    kill_and_convert(&format!("{point}={action}@{hit}"));
+                }
+            });
+        }
+    });
+}
+
+fn kill_and_convert(order: &str) {
+    let directory = TempDir::new().expect("a directory");
+    let data = directory.path().join("data");
+    copy_tree(Path::new("tests/golden/bucket/v12"), &data);
+    // The vector of row 100 in `tests/compat/bucket/indexed.rs`, which four others surround.
+    let vector = Vec::from_iter((0..16).map(|dim| 20 * (dim + 7) * 7_919 % 1_009));
+    let search = json!({"rank_by": ["vector", "ANN", vector], "limit": 5});
+    let check_answer = |client: &Client| {
+        let rows = client.query(&search).expect("an answer").body["rows"].take();
+        let expected =
+            (0..5).map(|step| json!({"id": 100 + step, "$dist": f64::from(step * step)}));
+        assert_eq!(rows, Value::from_iter(expected), "{order}");
+    };
+    let mut armed =
+        Process::start_with(directory.path(), &[(VARIABLE, order)], &SETTINGS).serving();
+    let client = Client::new(&armed.url, "indexed");
+    assert!(client.explain(&search).contains("leaves are probed"));
+    check_answer(&client);
+    let answer = client.operate(BUILD);
+    assert!(answer.is_err(), "{order}: {answer:?}");
+    died(&mut armed.process);
+
+    let mut restarted = Process::start_with(directory.path(), &[], &SETTINGS).serving();
+    let client = Client::new(&restarted.url, "indexed");
+    check_answer(&client);
+    // The old index has 300 rows, and the new one also those that were written later.
+    let is_converted = (0..TICKS).any(|_| {
+        let answer = client.operate(BUILD).expect("an answer");
+        assert!(matches!(answer.status, 200 | 503), "{order}: {answer:?}");
+        sleep(TICK);
+        !client.explain(&search).contains("vector index: 300 rows")
+    });
+    assert!(is_converted, "{order}: the old index stays");
+    assert!(client.explain(&search).contains("leaves are probed"));
+    check_answer(&client);
+    restarted.kill();
+    nothing_else_is_left(directory.path(), 1);
+    // A second attribute, of which no flushed row has a vector, gets an index of one file.
+    assert_eq!(count(&data, ".vix"), 4, "{order}");
 }
 
 fn search() -> Value {

@@ -29,11 +29,10 @@ use crate::branches::{Verdict, must};
 use crate::objects::newest_state;
 
 /// Events that must occur in a default run.
-pub(crate) const REQUEST_EVENTS: [&str; 13] = [
+pub(crate) const REQUEST_EVENTS: [&str; 12] = [
     "marks found before",
     "marks in an index file before",
     "marks in a vector index before",
-    "marks beside a tree before",
     "marks on a disk before",
     "erasure killed",
     "nothing remained",
@@ -78,7 +77,6 @@ impl Cluster {
         for key in scan.find(marks).into_keys() {
             self.world.count(match key.rsplit('.').next() {
                 Some("idx") => "marks in an index file before",
-                Some("vix") if scan.has_tree() => "marks beside a tree before",
                 Some("vix") => "marks in a vector index before",
                 _ => "marks found before",
             });

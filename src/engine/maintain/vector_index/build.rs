@@ -1,17 +1,17 @@
-//! The build of one vector index under a claim: chooses its form, numbers its rows and commits.
+//! The build of one vector index under a claim: numbers its rows, writes its tree and commits.
 
 use std::sync::Arc;
 
 use super::files::{IndexFiles, WrittenIndex, discarded_error};
 use super::members::{Member, Numbers, base_reader, count_vectors, first_numbers};
 use super::tree::write_tree;
-use super::whole::write_whole;
 use crate::boxed;
 use crate::error::{Error, Result};
+use crate::format::vector_index::TreeRoot;
 use crate::lsm::tree_build::BuildInput;
 use crate::lsm::vector_index::{BuiltVectorIndex, IndexMember};
 use crate::lsm::vector_policy::{IndexJob, live_share};
-use crate::lsm::{Entry, RowNumbers, Segment, State, TreeFiles, VectorIndex};
+use crate::lsm::{Entry, RowNumbers, Segment, State, VectorIndex};
 use crate::maintain::commit::commit_claimed;
 use crate::namespace::{Namespace, View};
 use crate::runtime::shutdown::Shutdown;
@@ -115,23 +115,14 @@ pub(super) fn input_of(
     })
 }
 
-/// The rows of a partition if the members get a tree; `None` if their index is built in one piece.
-pub(super) fn partition_rows(
-    namespace: &Namespace,
-    input: &BuildInput,
-    members: &[Arc<Member>],
-) -> Option<u64> {
-    let (sizes, n_vectors) = (
-        namespace.shared.options.vector_index_sizes()?(input.dims),
-        count_vectors(members),
-    );
-    let extends_tree = n_vectors > 0 && input.base.as_ref().is_some_and(|base| base.tree.is_some());
-    sizes
-        .partition_rows
-        .filter(|_| extends_tree || u64::from(n_vectors) > sizes.whole_rows())
+/// The rows of a partition of the input's tree. Errors: `Unavailable` if this server's format level has no trees.
+pub(super) fn partition_rows(namespace: &Namespace, input: &BuildInput) -> Result<u64> {
+    let sizes = namespace.shared.options.vector_index_sizes();
+    let sizes = sizes.ok_or_else(|| discarded_error(namespace, "`wal.format_level` is too low"))?;
+    Ok(sizes(input.dims).partition_rows)
 }
 
-/// Uploads an index, with the help of other indexers if it is a tree.
+/// Uploads an index. A base that cannot be read is reported, and left out.
 #[boxed]
 pub(super) async fn build(
     namespace: &Namespace,
@@ -139,12 +130,24 @@ pub(super) async fn build(
     mut files: IndexFiles<'_>,
 ) -> Result<(BuiltVectorIndex, BuildWork)> {
     let members = Member::open_all(namespace, &input, 0..input.segments.len()).await?;
-    let written = match partition_rows(namespace, &input, &members) {
-        Some(partition_rows) => {
-            input.base.take_if(|base| base.tree.is_none());
-            write_tree(namespace, &input, &members, partition_rows).await?
+    let written = loop {
+        if count_vectors(&members) == 0 {
+            break WrittenIndex {
+                directory: files.upload(TreeRoot::seal_empty()).await?,
+                leaves: Vec::new(),
+                tree: None,
+                n_appended: None,
+            };
         }
-        None => write_whole(namespace, &input, &members, &mut files).await?,
+        let error = match write_tree(namespace, &input, &members).await {
+            Ok(written) => break written,
+            Err(error) => error,
+        };
+        if !base_reader(namespace, &input).is_some_and(|base| base.is_damaged_by(&error)) {
+            return Err(error);
+        }
+        namespace.shared.report_damage(&error);
+        input.base = None;
     };
     describe(namespace, &input, &members, written, files).await
 }
@@ -155,7 +158,7 @@ async fn is_base_slow(namespace: &Namespace, input: &BuildInput) -> bool {
     };
     // The append meets the same error, and works around it.
     let leaves = base.open().await.ok().and_then(|base| base.leaves);
-    leaves.is_some_and(|leaves| leaves.directory().is_slow())
+    leaves.is_some_and(|leaves| leaves.tree().is_slow())
 }
 
 /// Uploads the row maps of a written index, and returns its metadata.
@@ -184,18 +187,13 @@ pub(super) async fn describe(
     }
     // The policy compares its estimates with this, and must not take a new index for a worn one.
     let live_rows = live_rows.min(estimated_rows);
-    let n_numbers = first_numbers(namespace, input)?.pop().unwrap_or(0);
-    let WrittenIndex { pages, room, .. } = written;
     let index = VectorIndex {
         attribute: input.attribute,
-        numbers: match pages.is_empty() {
-            true => VectorIndex::numbers_for(live_rows, room).max(n_numbers),
-            false => n_numbers,
-        },
+        numbers: first_numbers(namespace, input)?.pop().unwrap_or(0),
         live_rows,
         directory: written.directory,
         leaves: written.leaves,
-        tree: (!pages.is_empty()).then_some(TreeFiles { pages, room }),
+        tree: written.tree,
     };
     let built = BuiltVectorIndex {
         index: Arc::new(index),

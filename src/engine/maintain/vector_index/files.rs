@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 use crate::format::path::{self, SegmentFile};
 use crate::format::segment::object_ref;
 use crate::format::vector_index::{NumberedRow, encode_row_map};
-use crate::lsm::RowNumbers;
+use crate::lsm::{RowNumbers, TreeFiles};
 use crate::maintain::upload::put_new;
 use crate::namespace::Namespace;
 use crate::runtime::{FailPoint, failpoint};
@@ -19,10 +19,8 @@ pub(super) const NO_NUMBER: u32 = u32::MAX;
 pub(super) struct WrittenIndex {
     pub(super) directory: ObjectRef,
     pub(super) leaves: Vec<ObjectRef>,
-    /// Empty unless it is a tree.
-    pub(super) pages: Vec<ObjectRef>,
-    /// The rows that may still be appended.
-    pub(super) room: u64,
+    /// `None` if no row has a vector.
+    pub(super) tree: Option<TreeFiles>,
     /// The vectors that were appended to its base; `None` if it was trained on all.
     pub(super) n_appended: Option<u64>,
 }
@@ -52,7 +50,8 @@ impl<'a> IndexFiles<'a> {
         }
     }
 
-    pub(super) async fn upload(&mut self, bytes: Vec<u8>) -> Result<ObjectRef> {
+    /// Gives bytes the next key, without uploading them.
+    pub(super) async fn name(&mut self, bytes: Vec<u8>) -> Result<(ObjectRef, Bytes)> {
         let (namespace, bytes) = (self.namespace, Bytes::from(bytes));
         let key = path::segment_file(
             namespace.id(),
@@ -62,12 +61,16 @@ impl<'a> IndexFiles<'a> {
         );
         self.n_files += 1;
         let describe = move || (object_ref(key, &bytes), bytes);
-        let (file, bytes) = namespace.shared.compute.run_background(describe).await?;
+        namespace.shared.compute.run_background(describe).await
+    }
+
+    pub(super) async fn upload(&mut self, bytes: Vec<u8>) -> Result<ObjectRef> {
+        let (file, bytes) = self.name(bytes).await?;
         let upload_failpoint = failpoint::reach(FailPoint::UploadMerge);
         if upload_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint of an upload"));
         }
-        put_new(namespace, &file.path, bytes).await?;
+        put_new(self.namespace, &file.path, bytes).await?;
         match upload_failpoint.after().await {
             Some(_) => Err(Error::outcome_unknown("failpoint of an upload")),
             None => Ok(file),

@@ -1,6 +1,6 @@
 //! Vector indexes across segments: builds them in the background, and drops damaged and obsolete ones.
 //!
-//! Owns: when this node builds (`mod.rs`), the build (`build.rs`; then `whole.rs` or `tree/`), that of a distributed load
+//! Owns: when this node builds (`mod.rs`), the build (`build.rs`; then `tree/`), that of a distributed load
 //! (`unpublished.rs`), the rows that a merge moves (`moved_rows.rs`). Must not know: which rows are worth an index
 //! (`lsm::vector_policy`), what leaves hold.
 //!
@@ -9,12 +9,10 @@
 
 mod build;
 mod files;
-mod leaf_merge;
 mod members;
 mod moved_rows;
 mod tree;
 mod unpublished;
-mod whole;
 
 use std::sync::Arc;
 
@@ -44,7 +42,7 @@ use crate::runtime::shutdown::Shutdown;
 use crate::types::WalSeq;
 
 pub(super) use self::moved_rows::MovedRows;
-pub(crate) use self::tree::{run_task, run_task_for_peer};
+pub(crate) use self::tree::{run_shared_task, run_task_for_peer};
 pub(crate) use self::unpublished::{advance_unpublished, index_unpublished};
 
 /// Quiet periods that a build waits for without progress of the merges, so that steady writes do not put it off forever.

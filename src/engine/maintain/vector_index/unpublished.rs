@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::build::{build, describe, input_of, partition_rows};
 use super::files::IndexFiles;
-use super::members::Member;
-use super::tree::{self, Next};
+use super::members::{Member, count_vectors};
+use super::tree::{self, Next, Workspace};
 use crate::boxed;
 use crate::error::Result;
 use crate::lsm::tree_build::{BuildInput, LoadIndexing};
@@ -15,7 +15,7 @@ use crate::lsm::{IndexedRows, LoadJob, Segment};
 use crate::namespace::Namespace;
 use crate::types::AttrId;
 
-/// Builds an index of `attribute` over the segments, and lists it in them.
+/// Builds an index of `attribute` over the segments, and lists it in them, if the format level allows one.
 #[boxed]
 pub(crate) async fn index_unpublished(
     namespace: &Namespace,
@@ -23,6 +23,9 @@ pub(crate) async fn index_unpublished(
     attribute: AttrId,
     segments: &mut [Segment],
 ) -> Result<()> {
+    if namespace.shared.options.vector_index_sizes().is_none() {
+        return Ok(());
+    }
     let input = load_input(namespace, load, attribute, segments)?;
     let (built, _) = build(
         namespace,
@@ -48,26 +51,19 @@ pub(crate) async fn advance_unpublished(
         }
         let input = load_input(namespace, load, attribute.id, &indexing.segments)?;
         let open_members = || Member::open_all(namespace, &input, 0..input.segments.len());
-        let next = match indexing.build.take() {
-            Some(build) => {
-                tree::advance(
-                    namespace,
-                    &input,
-                    build,
-                    std::mem::take(&mut indexing.outputs),
-                )
-                .await?
+        let workspace = Workspace::in_bucket(namespace, load.claim);
+        let next = if let Some(build) = indexing.build.take() {
+            let outputs = std::mem::take(&mut indexing.outputs);
+            tree::advance(&workspace, &input, build, outputs).await?
+        } else {
+            let members = open_members().await?;
+            let n_vectors = u64::from(count_vectors(&members));
+            if !partition_rows(namespace, &input).is_ok_and(|n_rows| n_vectors > n_rows) {
+                index_unpublished(namespace, load, attribute.id, &mut indexing.segments).await?;
+                indexing.n_attributes += 1;
+                continue;
             }
-            None => {
-                let members = open_members().await?;
-                let Some(partition_rows) = partition_rows(namespace, &input, &members) else {
-                    index_unpublished(namespace, load, attribute.id, &mut indexing.segments)
-                        .await?;
-                    indexing.n_attributes += 1;
-                    continue;
-                };
-                tree::begin(namespace, &input, &members, partition_rows).await?
-            }
+            tree::begin(&workspace, &input, &members, &members).await?
         };
         match next {
             Next::Tasks(build, tasks) => {

@@ -45,7 +45,7 @@ impl WarmupPlan {
         for reader in view.vector_indexes.iter() {
             let index = reader.index();
             let key = |file: &ObjectRef| {
-                if index.tree.is_some() {
+                if index.is_large() {
                     file.hash
                 } else {
                     index.directory.hash
@@ -63,8 +63,8 @@ impl WarmupPlan {
                 .zip(&is_held)
                 .filter(|(_, is_held)| **is_held);
             let n_bytes: u64 = held_files.map(|(file, _)| file.bytes).sum();
-            // Every server ranks the leaves of a tree.
-            if scans_all_leaves || index.tree.is_some() || holds(index.directory.hash) {
+            // Every server ranks the leaves of a large tree.
+            if scans_all_leaves || index.is_large() || holds(index.directory.hash) {
                 indexes.push((reader.clone(), is_held, n_bytes));
             }
         }

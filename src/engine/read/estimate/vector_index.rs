@@ -8,7 +8,7 @@ use crate::read::vector::plan::IndexProbe;
 use crate::read::vector::read_ahead::{read_ahead_bytes_max, read_ahead_leaves};
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
-/// Rows per leaf, and the leaves that hold each row, as long as the directory is unread.
+/// Rows per leaf, and the leaves that hold each row, as long as the root is unread.
 const LEAF_ROWS: f64 = 64.0;
 const ENTRIES_PER_ROW: f64 = 2.5;
 /// The growth of the probes with the number of neighbours, likewise.
@@ -47,6 +47,11 @@ impl IndexReads {
         {
             // A cold open fetches them beside the footers.
             self.count(Stage::Footer, 1.0, index.directory.bytes as f64);
+            if !index.is_large() {
+                for file in index.pages() {
+                    self.count(Stage::Footer, 1.0, file.bytes as f64);
+                }
+            }
             for member in reader.members() {
                 if let RowNumbers::Mapped(row_map) = &member.indexed.numbering {
                     self.count(Stage::Footer, 1.0, row_map.bytes as f64);
@@ -54,10 +59,10 @@ impl IndexReads {
             }
         }
         let leaves = open_index.and_then(|open_index| open_index.leaves);
-        let (n_leaves, n_probes) = match leaves.as_ref().map(|leaves| leaves.directory()) {
-            Some(directory) => (
-                directory.leaves() as f64,
-                probe.typical_probes(directory, DEFAULT_MISS_RATE) as f64,
+        let (n_leaves, n_probes) = match leaves.as_ref().map(|leaves| leaves.tree()) {
+            Some(tree) => (
+                tree.probed_leaves_max() as f64,
+                probe.typical_probes(tree, DEFAULT_MISS_RATE) as f64,
             ),
             None => {
                 let n_leaves = (index.live_rows as f64 / LEAF_ROWS).max(1.0);
@@ -72,8 +77,8 @@ impl IndexReads {
         };
         let all_bytes: u64 = index.leaves.iter().map(|file| file.bytes).sum();
         let leaf_bytes = (all_bytes as f64 / n_leaves).max(1.0);
-        // A tree reads ahead by the search's own progress, so about what it probes.
-        let n_wanted = if self.is_remote && index.tree.is_none() {
+        // A large tree reads ahead by the search's own progress, so about what it probes.
+        let n_wanted = if self.is_remote && !index.is_large() {
             let n_read_ahead = read_ahead_leaves(n_probes.ceil() as usize) as f64;
             n_read_ahead
                 .min(read_ahead_bytes_max(probe) as f64 / leaf_bytes)

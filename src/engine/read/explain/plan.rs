@@ -265,8 +265,8 @@ async fn describe_probes(text: &mut String, source: &Source, plan: &VectorPlan<'
             Ok(None) => "no row has a vector".to_owned(),
             Ok(Some(leaves)) => format!(
                 "about {} of {} leaves are probed",
-                probe.typical_probes(leaves.directory(), source.context.miss_rate),
-                leaves.directory().leaves()
+                probe.typical_probes(leaves.tree(), source.context.miss_rate),
+                leaves.tree().probed_leaves_max()
             ),
             Err(error) if reader.is_damaged_by(&error) => {
                 source.context.unreadable.record_vector_index(error);

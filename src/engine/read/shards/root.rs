@@ -118,7 +118,7 @@ fn probes_at_root(source: &Source, spread: &Spread, query: &BoundQuery) -> bool 
         .filter(|index| Some(index.attribute) == attribute);
     spread.shards.includes_this_server()
         && indexes.any(|index| {
-            index.tree.is_some() || leaves_fit(&source.vector_indexes, &source.context.cache)
+            index.is_large() || leaves_fit(&source.vector_indexes, &source.context.cache)
         })
 }
 

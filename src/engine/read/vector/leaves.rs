@@ -30,7 +30,7 @@ use crate::vector::leaves::{JointSearch, LeafData, Step};
 const CERTAIN_PROBES_DIVISOR: usize = 8;
 
 /// A search in progress.
-struct LeafScan {
+struct RunningSearch {
     search: JointSearch,
     indexes: Vec<ScannedIndex>,
 }
@@ -139,19 +139,19 @@ pub(super) async fn search(
         .iter()
         .map(|part| part.miss_rate(nearest.attribute))
         .fold(1.0, f64::min);
-    let (mut directories, mut scanned_indexes) = (Vec::new(), Vec::new());
+    let (mut trees, mut scanned_indexes) = (Vec::new(), Vec::new());
     for (index, leaves, probe) in &probed {
-        directories.push(leaves.directory().clone());
+        trees.push(Arc::clone(leaves.tree()));
         scanned_indexes.push(ScannedIndex {
             is_shared: is_shared(index, first_part.reader.cache(), nearest),
             ..ScannedIndex::new(index, leaves, probe, parts, miss_rate)
         });
     }
-    let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
+    let mut search = JointSearch::new(trees, nearest.vector, nearest.k, miss_rate);
     for (position, (.., probe)) in probed.iter().enumerate() {
         search.set_selectivity(position, probe.selectivity);
     }
-    let scan = LeafScan {
+    let scan = RunningSearch {
         search,
         indexes: scanned_indexes,
     };
@@ -161,7 +161,7 @@ pub(super) async fn search(
     // Indexes that fit only one at a time would evict each other again and again.
     let leaf_bytes = probed
         .iter()
-        .map(|(_, leaves, _)| leaves.directory().leaf_bytes());
+        .map(|(_, leaves, _)| leaves.tree().leaf_bytes());
     let all_fit = leaf_bytes.sum::<u64>()
         <= resident_leaf_bytes_max(first_part.reader.cache(), nearest.is_share);
     for (position, ((index, ..), scanned)) in probed.iter().zip(&scan.indexes).enumerate() {
@@ -193,10 +193,10 @@ pub(super) async fn search(
     span.scope(pin!(rerank(parts, candidates, nearest))).await
 }
 
-/// Whether the servers of a sharded namespace divide the leaves of an index, which is a tree then.
+/// Whether the servers of a sharded namespace divide the leaves of an index.
 fn is_shared(index: &OpenVectorIndex, cache: &BlockCache, nearest: NearestQuery<'_>) -> bool {
     nearest.spread.is_some()
-        && index.reader.index().tree.is_some()
+        && index.reader.index().is_large()
         && !leaves_fit(std::slice::from_ref(&index.reader), cache)
 }
 
@@ -233,13 +233,13 @@ pub(super) async fn prefetch(
         return;
     }
     let probed = probed_indexes(indexes, probes);
-    let directories = probed.iter().map(|(_, leaves, _)| leaves.directory());
-    let directories: Vec<_> = directories.cloned().collect();
+    let trees = probed.iter().map(|(_, leaves, _)| leaves.tree());
+    let trees: Vec<_> = trees.cloned().collect();
     let miss_rate = source.context.miss_rate;
-    let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
+    let mut search = JointSearch::new(trees, nearest.vector, nearest.k, miss_rate);
     let mut reads = Vec::new();
     for (position, (index, leaves, probe)) in probed.into_iter().enumerate() {
-        let read_ahead = ReadAhead::new(leaves.directory(), probe, miss_rate);
+        let read_ahead = ReadAhead::new(leaves.tree(), probe, miss_rate);
         let pages = read_ahead.pages(&mut search, position, 0);
         if index.reader.load_pages(leaves, pages).await.is_err()
             || is_shared(index, &source.context.cache, nearest)
@@ -278,7 +278,11 @@ fn to_read_ahead(leaves: &Leaves, mut upcoming_leaves: Vec<u32>, max_bytes: u64)
 }
 
 /// Runs a scan to its end: on the calling task while it is short, then on the compute pool.
-async fn complete(mut scan: LeafScan, part: &Part, spread: Option<&Spread>) -> Result<LeafScan> {
+async fn complete(
+    mut scan: RunningSearch,
+    part: &Part,
+    spread: Option<&Spread>,
+) -> Result<RunningSearch> {
     let mut is_inline = true;
     loop {
         let max_bytes = if is_inline {
@@ -299,7 +303,7 @@ async fn complete(mut scan: LeafScan, part: &Part, spread: Option<&Spread>) -> R
     }
 }
 
-impl LeafScan {
+impl RunningSearch {
     /// Scans round after round, as long as their leaves are in memory and the total stays within `max_bytes`.
     fn advance(&mut self, max_bytes: u64) -> Pause {
         while let Some(step) = self.search.next_step() {
@@ -396,7 +400,7 @@ impl ScannedIndex {
             pending_leaves: BTreeMap::new(),
             addresses: Arc::clone(&index.addresses),
             filters,
-            read_ahead: ReadAhead::new(leaves.directory(), probe, miss_rate),
+            read_ahead: ReadAhead::new(leaves.tree(), probe, miss_rate),
             scanned_bytes: 0,
             memory_hit_bytes: 0,
         }
@@ -426,7 +430,7 @@ impl ScannedIndex {
 
     /// Scans the leaves of a round, which are at hand. `position` is that of the index in the search.
     fn scan(&mut self, search: &mut JointSearch, position: usize, round: &[u32]) {
-        let (directory, round_bytes) = (self.leaves.directory(), self.leaves.total_bytes(round));
+        let (tree, round_bytes) = (self.leaves.tree(), self.leaves.total_bytes(round));
         let is_match = |row_number| {
             self.addresses.get(row_number).is_some_and(|(member, row)| {
                 let filter = self.filters[member].as_ref();
@@ -434,7 +438,7 @@ impl ScannedIndex {
             })
         };
         if let Some(resident_leaves) = &self.resident_leaves {
-            let leaf_bytes = |leaf| resident_leaves.get(directory.range(leaf));
+            let leaf_bytes = |leaf| resident_leaves.get(tree.range(leaf));
             search.scan(position, leaf_bytes, is_match);
             self.memory_hit_bytes += round_bytes;
         } else {

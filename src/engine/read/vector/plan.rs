@@ -8,7 +8,7 @@ use super::inputs::NearestQuery;
 use super::strategy::codes_spare_reads;
 use crate::namespace::{PROBED_SELECTIVITY_DIVISOR, SCANNED_BYTES_MAX, is_passed_over_while_cold};
 use crate::segment::{OpenVectorIndex, VectorIndexReader};
-use crate::vector::leaves::LeafIndex;
+use crate::vector::leaves::Tree;
 
 /// The depth of an index grows with this power of its share of the rows.
 const DEPTH_EXPONENT: f64 = 0.25;
@@ -117,8 +117,8 @@ pub(super) enum EarlyFetch {
 
 impl IndexProbe<'_> {
     /// Estimates the leaves that a search probes.
-    pub(in crate::read) fn typical_probes(&self, directory: &LeafIndex, miss_rate: f64) -> usize {
-        let probes_alone = directory.typical_probes(self.neighbours, miss_rate);
+    pub(in crate::read) fn typical_probes(&self, tree: &Tree, miss_rate: f64) -> usize {
+        let probes_alone = tree.typical_probes(self.neighbours, miss_rate);
         (probes_alone as f64 * self.depth).ceil() as usize
     }
 }
@@ -231,7 +231,7 @@ impl<'a> VectorPlanner<'a> {
         probed.iter().map(probe).collect()
     }
 
-    /// Whether opening the indexes can wait for the filter: a search that scans the codes of all segments needs no directory.
+    /// Whether opening the indexes can wait for the filter: a search that scans the codes of all segments needs no root.
     pub(super) fn postpones_opening<'g>(&self, guess: impl FnOnce() -> &'g VectorPlan<'g>) -> bool {
         let is_unopened =
             |reader: &&VectorIndexReader| reader.is_remote() && reader.cached().is_none();

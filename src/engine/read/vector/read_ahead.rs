@@ -1,14 +1,14 @@
 //! Decides how many leaves a round trip fetches before the search asks for them. Pure.
 //!
-//! The leaves of a whole index are small, so one trip fetches what most searches need. Those of a tree are several times as large, and
+//! The leaves of a small tree are small, so one trip fetches what most searches need. Those of a large tree are several times as large, and
 //! its searches differ fortyfold. So a short first trip shows how far this search will go, and the next fetches that much.
 
 use super::plan::IndexProbe;
-use crate::vector::leaves::{JointSearch, LeafIndex};
+use crate::vector::leaves::{JointSearch, Tree};
 
 /// Maximum bytes of leaves that are read ahead at a time in the only index of a search.
 const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
-/// The leaves of a tree that are fetched, over the least that the search can probe: in the first trip, and in later ones.
+/// The leaves of a large tree that are fetched, over the least that the search can probe: in the first trip, and in later ones.
 const FIRST_TRIP_FACTOR: f64 = 1.5;
 const LATER_TRIP_FACTOR: f64 = 1.25;
 
@@ -27,16 +27,16 @@ pub(in crate::read) fn read_ahead_bytes_max(probe: &IndexProbe<'_>) -> u64 {
 pub(super) struct ReadAhead {
     pub(super) typical_probes: usize,
     pub(super) max_bytes: u64,
-    is_tree: bool,
+    is_large: bool,
     neighbours: f64,
 }
 
 impl ReadAhead {
-    pub(super) fn new(index: &LeafIndex, probe: &IndexProbe<'_>, miss_rate: f64) -> Self {
+    pub(super) fn new(tree: &Tree, probe: &IndexProbe<'_>, miss_rate: f64) -> Self {
         Self {
-            typical_probes: probe.typical_probes(index, miss_rate),
+            typical_probes: probe.typical_probes(tree, miss_rate),
             max_bytes: read_ahead_bytes_max(probe),
-            is_tree: matches!(index, LeafIndex::Tree(_)),
+            is_large: probe.reader.index().is_large(),
             neighbours: probe.neighbours,
         }
     }
@@ -44,7 +44,7 @@ impl ReadAhead {
     /// The number of leaves to fetch after the first `n_held` of the round. `position` is that of the index in the search.
     pub(super) fn leaves(self, search: &JointSearch, position: usize, n_held: usize) -> usize {
         let n_at_hand = search.work(position).clusters as usize + n_held;
-        if !self.is_tree {
+        if !self.is_large {
             return read_ahead_leaves(self.typical_probes.max(n_at_hand));
         }
         let n_least = search.least_probes(position, self.neighbours);

@@ -8,14 +8,14 @@ use futures::future::try_join_all;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
 use crate::error::Result;
-use crate::format::vector_index::{LeafDirectory, LeafLocation, TreeRoot, in_object};
+use crate::format::vector_index::{LeafLocation, TreeRoot, in_object};
 use crate::lsm::VectorIndex;
 use crate::runtime::ComputePool;
 use crate::runtime::allocator::use_huge_pages;
 use crate::store::StoreKind;
 use crate::store::cache::{Admission, BlockCache, CachedFile, ReadRule, SummedPiece};
 use crate::types::{DistanceMetric, ObjectRef};
-use crate::vector::leaves::{LeafIndex, Tree};
+use crate::vector::leaves::{PageLocation, Tree};
 
 /// Bytes per read, and reads in flight, when all leaves are read; few, to leave permits for queries.
 const RUN_BYTES: u64 = 4 << 20;
@@ -25,23 +25,15 @@ const PAGES_PER_READ: usize = 1_024;
 /// Leaves that are looked up to tell how many are cached.
 const SAMPLED_LEAVES: usize = 64;
 
-/// The directory of an index, and access to its leaves.
+/// The tree of an index, and access to its leaves.
 #[derive(Debug)]
 pub struct Leaves {
     files: LeafFiles,
-    directory: Directory,
-    index: LeafIndex,
-    /// The files of a tree's pages.
+    root: TreeRoot,
     page_files: Vec<CachedFile>,
 }
 
-#[derive(Debug)]
-enum Directory {
-    Whole(LeafDirectory),
-    Tree(TreeRoot),
-}
-
-/// The files of an index's leaves, which are read without its directory.
+/// The files of an index's leaves, which are read without its root.
 #[derive(Debug)]
 pub(super) struct LeafFiles {
     cache: Arc<BlockCache>,
@@ -55,7 +47,7 @@ pub(super) struct LeafFiles {
 pub struct ResidentLeaves(Vec<u8>);
 
 impl ResidentLeaves {
-    /// The bytes of a leaf, given its range in the directory.
+    /// The bytes of a leaf, given its range in the tree.
     #[inline]
     pub fn get(&self, range: Range<u64>) -> &[u8] {
         &self.0[range.start as usize..range.end as usize]
@@ -72,12 +64,12 @@ pub(super) fn cached_file(cache: &BlockCache, file: &ObjectRef) -> CachedFile {
     }
 }
 
-/// The rule for the files of an index's leaves. A query of a tree awaits leaves from many partitions at once.
+/// The rule for the files of an index's leaves. A query of a large tree awaits leaves from many partitions at once.
 pub(super) fn leaf_read_rule(cache: &BlockCache, index: &VectorIndex) -> ReadRule {
-    let total_bytes = index.leaves.iter().map(|file| file.bytes).sum();
-    match index.tree {
-        Some(_) => cache.rule().for_set(total_bytes),
-        None => cache.rule(),
+    if index.is_large() {
+        cache.rule().for_set(index.leaf_bytes())
+    } else {
+        cache.rule()
     }
 }
 
@@ -126,44 +118,43 @@ impl LeafFiles {
 }
 
 impl Leaves {
-    /// Decodes the directory of an index; `None` if no row has a vector. Errors: `Corrupted` naming it; `Unavailable`.
+    /// Decodes the root of an index, and the whole files of its pages if they are given; `None` if no row has a vector.
+    ///
+    /// Errors: `Corrupted` naming the file; `Unavailable`.
     pub(super) fn decode(
         files: LeafFiles,
         index: &VectorIndex,
         (metric, dims): (DistanceMetric, usize),
-        bytes: &[u8],
+        root_bytes: &[u8],
+        page_bytes: &[Bytes],
     ) -> Result<Option<Self>> {
-        let directory = match index.tree {
-            Some(_) => Some(Directory::Tree(TreeRoot::decode(
-                index, metric, dims, bytes,
-            )?)),
-            None => LeafDirectory::decode(index, metric, dims, bytes)?.map(Directory::Whole),
+        let Some(root) = TreeRoot::decode(index, metric, dims, root_bytes)? else {
+            return Ok(None);
         };
-        let page_files = index.tree.iter().flat_map(|tree| &tree.pages);
-        Ok(directory.map(|directory| Self {
-            index: match &directory {
-                Directory::Whole(whole) => LeafIndex::Whole(Arc::clone(&whole.directory)),
-                Directory::Tree(root) => LeafIndex::Tree(Arc::clone(&root.tree)),
-            },
-            page_files: page_files
-                .map(|file| cached_file(&files.cache, file))
-                .collect(),
+        for group in 0..root.tree.groups() {
+            let PageLocation {
+                partition, range, ..
+            } = root.tree.locate(group);
+            if let Some(bytes) = page_bytes.get(partition) {
+                let page = &bytes[range.start as usize..range.end as usize];
+                let outcome = root.tree.load(group, page);
+                outcome.map_err(|error| in_object(error, &index.pages()[partition].path))?;
+            }
+        }
+        let page_files = index
+            .pages()
+            .iter()
+            .map(|file| cached_file(&files.cache, file));
+        Ok(Some(Self {
+            page_files: page_files.collect(),
             files,
-            directory,
+            root,
         }))
     }
 
     /// The centroids and the sizes of the leaves.
-    pub fn directory(&self) -> &LeafIndex {
-        &self.index
-    }
-
-    /// The same, if the index is a tree.
-    pub fn tree(&self) -> Option<&Arc<Tree>> {
-        match &self.directory {
-            Directory::Whole(_) => None,
-            Directory::Tree(root) => Some(&root.tree),
-        }
+    pub fn tree(&self) -> &Arc<Tree> {
+        &self.root.tree
     }
 
     /// Whether the store is reached over a network.
@@ -173,15 +164,12 @@ impl Leaves {
 
     /// Locates a leaf whose page is loaded; `None` if it is empty.
     pub fn locate(&self, leaf: u32) -> Option<LeafLocation> {
-        match &self.directory {
-            Directory::Whole(whole) => whole.locate(leaf),
-            Directory::Tree(root) => root.locate(leaf),
-        }
+        self.root.locate(leaf)
     }
 
     /// The total size of some leaves.
     pub fn total_bytes(&self, leaves: &[u32]) -> u64 {
-        let ranges = leaves.iter().map(|leaf| self.index.range(*leaf));
+        let ranges = leaves.iter().map(|leaf| self.tree().range(*leaf));
         ranges.map(|range| range.end - range.start).sum()
     }
 
@@ -203,10 +191,10 @@ impl Leaves {
 
     /// Estimates the share of the leaves that neither memory nor disk holds. One whose page is not loaded counts as such.
     pub fn absent_share(&self) -> f64 {
-        let n_leaves = self.index.leaves();
+        let n_leaves = self.tree().leaves();
         // Leaves are numbered by `u32`.
         let sample = (0..n_leaves as u32).step_by(n_leaves.div_ceil(SAMPLED_LEAVES));
-        let lacks_page = |leaf: &u32| self.tree().is_some_and(|tree| tree.leaf(*leaf).is_none());
+        let lacks_page = |leaf: &u32| self.tree().leaf(*leaf).is_none();
         let sample = sample.filter(|leaf| lacks_page(leaf) || self.locate(*leaf).is_some());
         let absent_leaves = sample
             .clone()
@@ -214,11 +202,9 @@ impl Leaves {
         absent_leaves.count() as f64 / sample.count().max(1) as f64
     }
 
-    /// Loads the pages of those groups of a tree that lack them. Errors: `Corrupted` naming the file; from the cache. Cancel safe.
+    /// Loads the pages of those groups that lack them. Errors: `Corrupted` naming the file; from the cache. Cancel safe.
     pub(super) async fn load_pages(&self, mut groups: Vec<u32>) -> Result<()> {
-        let Some(tree) = self.tree() else {
-            return Ok(());
-        };
+        let tree = self.tree();
         groups.retain(|group| tree.group(*group).is_none());
         groups.sort_unstable();
         groups.dedup();
@@ -284,7 +270,7 @@ impl Leaves {
     ) -> BoxStream<'_, Result<Vec<(u32, Bytes)>>> {
         let (mut runs, mut n_bytes) = (Vec::<Vec<u32>>::new(), 0);
         // Leaves are numbered by `u32`.
-        for leaf in 0..self.index.leaves() as u32 {
+        for leaf in 0..self.tree().leaves() as u32 {
             let location = self
                 .locate(leaf)
                 .filter(|location| is_wanted(location.file));
@@ -305,7 +291,7 @@ impl Leaves {
         compute: &ComputePool,
         admission: Admission,
     ) -> Result<ResidentLeaves> {
-        let mut bytes = Vec::with_capacity(self.index.leaf_bytes() as usize);
+        let mut bytes = Vec::with_capacity(self.tree().leaf_bytes() as usize);
         let mut runs = self.runs(|_| true, u64::MAX, admission);
         while let Some(run) = runs.try_next().await? {
             run.iter()

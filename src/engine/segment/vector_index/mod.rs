@@ -1,4 +1,4 @@
-//! Reads of a vector index that spans segments: its directory, its leaves, and the addresses of its rows.
+//! Reads of a vector index that spans segments: its tree, its leaves, and the addresses of its rows.
 //!
 //! Owns: their caching. Must not know: which leaves a search needs. Read `VectorIndexReader` first, then `leaves.rs`.
 
@@ -68,13 +68,13 @@ struct Inner {
     /// The cache key of the addresses, which change with the members.
     addresses_key: Arc<str>,
     shortcuts: Shortcuts,
-    /// Held while the directory and the row maps are read.
+    /// Held while the root and the row maps are read.
     opening: Mutex<()>,
     load_trigger: Arc<LoadTrigger>,
 }
 
-/// The cached directory; `None` if no covered row has a vector.
-struct CachedDirectory(Option<Arc<Leaves>>);
+/// The cached tree; `None` if no covered row has a vector.
+struct CachedTree(Option<Arc<Leaves>>);
 
 /// An index that is ready to be searched.
 #[derive(Debug, Clone)]
@@ -214,25 +214,22 @@ impl VectorIndexReader {
         leaf_read_rule(&self.0.storage.cache, self.index())
     }
 
-    /// The files that searches read in pieces, also as the cache knows them: those of leaves, and of a tree's pages.
+    /// The files that searches read in pieces, also as the cache knows them: those of leaves, and of a large tree's pages.
     pub(crate) fn piecewise_files(&self) -> impl Iterator<Item = (&ObjectRef, CachedFile)> {
         let index = self.index();
-        let pages = index.tree.iter().flat_map(|tree| &tree.pages);
+        let pages = if index.is_large() { index.pages() } else { &[] };
         let files = index.leaves.iter().chain(pages);
         files.map(|file| (file, cached_file(&self.0.storage.cache, file)))
     }
 
-    /// The key and the size of each part of its leaves that one shard holds: a file of a tree, or else all.
+    /// The key and the size of each part of its leaves that one shard holds: a file of a large tree, or else all.
     pub fn shard_items(&self) -> Vec<(u64, u64)> {
         let index = self.index();
-        match index.tree {
-            Some(_) => index
-                .leaves
-                .iter()
-                .map(|file| (file.hash as u64, file.bytes))
-                .collect(),
-            None => vec![(index.directory.hash as u64, index.leaf_bytes())],
+        if !index.is_large() {
+            return vec![(index.directory.hash as u64, index.leaf_bytes())];
         }
+        let files = index.leaves.iter();
+        files.map(|file| (file.hash as u64, file.bytes)).collect()
     }
 
     /// The covered segments, in the order of the state.
@@ -252,11 +249,11 @@ impl VectorIndexReader {
 
     /// Whether a search would fetch most of its leaves over the network.
     pub fn is_cold(&self) -> bool {
-        let is_mostly_absent = |directory: Arc<CachedDirectory>| {
-            let leaves = directory.0.as_ref();
+        let is_mostly_absent = |tree: Arc<CachedTree>| {
+            let leaves = tree.0.as_ref();
             leaves.is_some_and(|leaves| leaves.absent_share() > 0.5)
         };
-        self.is_remote() && self.cached_directory().is_none_or(is_mostly_absent)
+        self.is_remote() && self.cached_tree().is_none_or(is_mostly_absent)
     }
 
     /// Estimates the size of the scan codes that its segments have for its rows.
@@ -278,7 +275,7 @@ impl VectorIndexReader {
     /// The open index, if that needs no read.
     pub fn cached(&self) -> Option<OpenVectorIndex> {
         Some(OpenVectorIndex {
-            leaves: self.cached_directory()?.0.clone(),
+            leaves: self.cached_tree()?.0.clone(),
             addresses: self.cached_addresses()?,
             reader: self.clone(),
         })
@@ -286,11 +283,10 @@ impl VectorIndexReader {
 
     /// Whether the index is open and unselective. The finer codes of its segments then find the same rows at half the cost.
     pub fn is_known_unselective(&self) -> bool {
-        self.cached_directory().is_some_and(|directory| {
-            directory
-                .0
+        self.cached_tree().is_some_and(|tree| {
+            tree.0
                 .as_ref()
-                .is_some_and(|leaves| leaves.directory().is_unselective())
+                .is_some_and(|leaves| leaves.tree().is_unselective())
         })
     }
 
@@ -299,64 +295,58 @@ impl VectorIndexReader {
     /// Errors: `Corrupted` naming the file; `Unavailable`, with code `object_missing` if one is gone. Cancel safe.
     pub async fn open(&self) -> Result<OpenVectorIndex> {
         let _guard = self.0.opening.lock().await;
-        let (directory, addresses) = try_join(self.open_directory(), self.open_addresses()).await?;
+        let (tree, addresses) = try_join(self.open_tree(), self.open_addresses()).await?;
         Ok(OpenVectorIndex {
             reader: self.clone(),
-            leaves: directory.0.clone(),
+            leaves: tree.0.clone(),
             addresses,
         })
     }
 
     /// Like [`Self::open`], without the addresses of its rows.
     pub async fn open_leaves(&self) -> Result<Option<Arc<Leaves>>> {
-        Ok(self.open_directory().await?.0.clone())
+        Ok(self.open_tree().await?.0.clone())
     }
 
-    /// Like [`Self::open_leaves`], and loads every page of a tree.
+    /// Like [`Self::open_leaves`], and loads every page.
     pub async fn open_all_pages(&self) -> Result<Option<Arc<Leaves>>> {
         let leaves = self.open_leaves().await?;
-        if let Some((leaves, tree)) = leaves
-            .as_ref()
-            .and_then(|leaves| Some((leaves, leaves.tree()?)))
-        {
-            self.load_pages(leaves, (0..tree.groups()).collect())
+        if let Some(leaves) = &leaves {
+            self.load_pages(leaves, (0..leaves.tree().groups()).collect())
                 .await?;
         }
         Ok(leaves)
     }
 
-    /// Loads the pages of some groups into its `leaves`, if it is a tree. Errors: as `open`. Cancel safe.
+    /// Loads the pages of some groups into its `leaves`. Errors: as `open`. Cancel safe.
     pub async fn load_pages(&self, leaves: &Arc<Leaves>, groups: Vec<u32>) -> Result<()> {
         let charged_bytes = self.charged_bytes(leaves);
         leaves.load_pages(groups).await?;
         if self.charged_bytes(leaves) > charged_bytes {
-            self.cache_directory(Some(Arc::clone(leaves)));
+            self.cache_tree(Some(Arc::clone(leaves)));
         }
         Ok(())
     }
 
-    /// The memory that a directory counts for. That of a tree grows with its pages, in a few steps.
+    /// The memory that a tree counts for, which grows with its pages in a few steps.
     fn charged_bytes(&self, leaves: &Leaves) -> u64 {
-        let directory_bytes = self.index().directory.bytes;
-        leaves.tree().map_or(directory_bytes, |tree| {
-            let all_bytes = directory_bytes + tree.partition_bytes().iter().sum::<u64>();
-            tree.memory_bytes().next_power_of_two().min(all_bytes)
-        })
+        let tree = leaves.tree();
+        let all_bytes = self.index().directory.bytes + tree.partition_bytes().iter().sum::<u64>();
+        tree.memory_bytes().next_power_of_two().min(all_bytes)
     }
 
-    fn cache_directory(&self, leaves: Option<Arc<Leaves>>) -> Arc<CachedDirectory> {
+    fn cache_tree(&self, leaves: Option<Arc<Leaves>>) -> Arc<CachedTree> {
         let n_bytes = leaves
             .as_ref()
             .map_or(self.index().directory.bytes, |leaves| {
                 self.charged_bytes(leaves)
             });
-        let directory = Arc::new(CachedDirectory(leaves));
-        self.0.storage.cache.keep_decoded(
-            &self.index().key().into(),
-            Arc::clone(&directory),
-            n_bytes,
-        );
-        directory
+        let tree = Arc::new(CachedTree(leaves));
+        self.0
+            .storage
+            .cache
+            .keep_decoded(&self.index().key().into(), Arc::clone(&tree), n_bytes);
+        tree
     }
 
     /// Reads ascending leaves that another server has located. Errors: also `InvalidRequest` if they are not in its files. Cancel safe.
@@ -419,9 +409,9 @@ impl VectorIndexReader {
             return Ok(false);
         };
         let IndexStorage { cache, compute, .. } = &self.0.storage;
-        let n_bytes = leaves.directory().leaf_bytes();
+        let n_bytes = leaves.tree().leaf_bytes();
         if n_bytes <= cache.codes_room_bytes() && self.resident_leaves().is_none() {
-            let all_groups = leaves.tree().into_iter().flat_map(|tree| 0..tree.groups());
+            let all_groups = 0..leaves.tree().groups();
             self.load_pages(&leaves, all_groups.collect()).await?;
             let resident = Arc::new(leaves.read_all(compute, admission).await?);
             cache.keep_codes(&self.leaves_key(), resident, n_bytes);
@@ -439,7 +429,7 @@ impl VectorIndexReader {
         format!("{}#leaves", self.0.index.key()).into()
     }
 
-    fn cached_directory(&self) -> Option<Arc<CachedDirectory>> {
+    fn cached_tree(&self) -> Option<Arc<CachedTree>> {
         let cache = &self.0.storage.cache;
         cache.decoded_by((&self.0.shortcuts, 0), || self.0.index.key().into())
     }
@@ -449,22 +439,31 @@ impl VectorIndexReader {
         cache.decoded_by((&self.0.shortcuts, 0), || Arc::clone(&self.0.addresses_key))
     }
 
-    async fn open_directory(&self) -> Result<Arc<CachedDirectory>> {
-        if let Some(cached_directory) = self.cached_directory() {
-            return Ok(cached_directory);
+    async fn open_tree(&self) -> Result<Arc<CachedTree>> {
+        if let Some(cached_tree) = self.cached_tree() {
+            return Ok(cached_tree);
         }
         let Inner { storage, index, .. } = &*self.0;
-        let bytes = storage.read_file(&index.directory).await?;
+        let mut page_reads = Vec::new();
+        if !index.is_large() {
+            page_reads.extend(index.pages().iter().map(|file| storage.read_file(file)));
+        }
+        let (root_bytes, page_bytes) = try_join(
+            storage.read_file(&index.directory),
+            try_join_all(page_reads),
+        )
+        .await?;
         let reader = self.clone();
         let decode = move || {
             Leaves::decode(
                 reader.leaf_files(),
                 reader.index(),
                 (reader.0.metric, reader.0.dims),
-                &bytes,
+                &root_bytes,
+                &page_bytes,
             )
         };
-        Ok(self.cache_directory(storage.compute.run(decode).await??.map(Arc::new)))
+        Ok(self.cache_tree(storage.compute.run(decode).await??.map(Arc::new)))
     }
 
     async fn open_addresses(&self) -> Result<Arc<Addresses>> {

@@ -40,8 +40,7 @@ async fn append_reads_no_vector_of_the_indexed_rows() {
 async fn every_row_is_found_through_appends_deletes_and_merges_until_the_index_is_trained_again() {
     for build_bytes in [512 << 20, 128 << 10] {
         let (bucket, mut options) = (memory(), manual());
-        // At this level, little memory makes no tree.
-        (options.format_level, options.vector_index.build_bytes) = (10, build_bytes);
+        options.vector_index.build_bytes = build_bytes;
         let engine = server(&bucket, 1, options);
         load(&engine, 900).await;
         build(&engine).await;
@@ -70,8 +69,6 @@ async fn every_row_is_found_through_appends_deletes_and_merges_until_the_index_i
         }
         // The room for 1,350 rows lasts six rounds of 200.
         assert_eq!(appends, [1, 2, 3, 4, 5, 6, 6, 7]);
-        let n_files = state(&engine).await.vector_indexes()[0].leaves.len();
-        assert_eq!(n_files > 1, build_bytes < 1 << 20);
         assert_no_garbage(&engine, &bucket, "grown").await;
     }
 }
@@ -132,8 +129,8 @@ async fn index_that_cannot_be_read_is_trained_again_in_place_of_an_append() {
 #[tokio::test(start_paused = true)]
 async fn fault_at_each_create_of_an_append_leaves_right_answers_and_no_garbage() {
     let (origin, _) = due_for_an_append().await;
-    // Creates: the claim, the leaves, the directory, the commit.
-    for nth in 1..=4 {
+    // Creates: the claim, the leaves, the pages, the root, the commit.
+    for nth in 1..=5 {
         for fault in [CreateFault::Refuse, CreateFault::LoseAnswer] {
             let (bucket, case) = (copied(&origin).await, format!("create {nth} {fault:?}"));
             let faulty_bucket: Arc<dyn Bucket> =

@@ -1,10 +1,11 @@
 //! Builds of the index: when they run, what compactions leave of them, and what a failed one leaves behind.
 
 use super::*;
+use crate::store::count::CountingLayer;
 
 #[tokio::test(start_paused = true)]
-async fn vector_index_is_built_once_in_the_background_from_format_level_6_on() {
-    for (format_level, n_files) in [(5, 0), (6, 2)] {
+async fn vector_index_is_built_once_in_the_background_from_format_level_11_on() {
+    for (format_level, n_files) in [(10, 0), (11, 3)] {
         let bucket = memory();
         let options = EngineOptions {
             format_level,
@@ -34,7 +35,11 @@ async fn two_servers_on_one_bucket_build_one_vector_index() {
     }
     assert!(stored_files(&bucket).await.is_empty());
     sleep_ms(SETTLED_MS).await;
-    assert_eq!(stored_files(&bucket).await.len(), 2, "directory and leaves");
+    assert_eq!(
+        stored_files(&bucket).await.len(),
+        3,
+        "root, pages and leaves"
+    );
     for engine in &servers {
         let state = state(engine).await;
         sole_index_key(&state);
@@ -97,28 +102,15 @@ async fn vector_index_survives_compactions_until_enough_new_rows_replace_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn vector_index_build_below_level_11_with_little_memory_splits_into_several_indexes_or_leaf_files()
- {
-    let options = || {
-        let mut options = manual();
-        // Enough for an index of 448 rows, but a segment is never split.
-        (options.format_level, options.vector_index.build_bytes) = (10, 21 << 10);
-        options
-    };
-    for is_merged in [false, true] {
-        let bucket = memory();
-        let engine = server(&bucket, 1, options());
-        load(&engine, ROWS).await;
-        let report = engine.compact(&name(), !is_merged).await;
-        report.expect("a build");
-        let state = state(&engine).await;
-        let indexes = state.vector_indexes();
-        assert_eq!(indexes.len(), if is_merged { 1 } else { 3 });
-        assert!(!is_merged || indexes[0].leaves.len() > 1, "{indexes:?}");
-        let cold_engine = server(&bucket, 2, options());
-        assert_matches_exact(&cold_engine, &format!("merged: {is_merged}")).await;
-        assert_eq!(cold_engine.shared.store_health.quarantine.objects(), 0);
-    }
+async fn build_of_one_partition_uploads_no_working_file() {
+    let bucket = memory();
+    load(&server(&bucket, 1, manual()), 900).await;
+    let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
+    let engine = server(&(Arc::clone(&counting) as Arc<dyn Bucket>), 2, manual());
+    build(&engine).await;
+    let n_files = named_files(&*state(&engine).await).len() as u64;
+    // The others are the claim, the commit and the manifest.
+    assert_eq!((n_files, counting.snapshot().create), (3, n_files + 3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,8 +120,8 @@ async fn fault_at_each_create_of_a_vector_index_build_leaves_right_answers_and_n
     load(&writer, 450).await;
     writer.finish().await;
     let mut n_abandoned_files = 0;
-    // Creates: the claim, the leaves, the directory, the commit.
-    for nth in 1..=4 {
+    // Creates: the claim, the leaves, the pages, the root, the commit.
+    for nth in 1..=5 {
         for fault in [CreateFault::Refuse, CreateFault::LoseAnswer] {
             let case = format!("create {nth} {fault:?}");
             let bucket = copied(&origin).await;
@@ -138,7 +130,7 @@ async fn fault_at_each_create_of_a_vector_index_build_leaves_right_answers_and_n
             let engine = server(&faulty_bucket, 2, manual());
             let outcome = engine.compact(&name(), true).await;
             let n_named_files = named_files(&*state(&engine).await).len();
-            assert!(outcome.is_err() || n_named_files == 2, "{case}");
+            assert!(outcome.is_err() || n_named_files == 3, "{case}");
             n_abandoned_files += stored_files(&bucket).await.len() - n_named_files;
             assert_matches_exact(&engine, &case).await;
             build(&engine).await;

@@ -12,7 +12,7 @@ struct Damage {
     case: String,
 }
 
-/// Damages the directory, the leaves and the row map of an index, each in both ways.
+/// Damages the root, the pages, the leaves and the row map of an index, each in both ways.
 async fn damages() -> Vec<Damage> {
     let origin = memory();
     let writer = indexed(&origin, 600).await;
@@ -22,7 +22,8 @@ async fn damages() -> Vec<Damage> {
     let index = state.vector_indexes()[0];
     let mut damages = Vec::new();
     for (kind, file_key) in [
-        ("directory", index.directory.path.clone()),
+        ("root", index.directory.path.clone()),
+        ("pages", index.pages()[0].path.clone()),
         ("leaves", index.leaves[0].path.clone()),
         ("row map", row_map_keys(&state).remove(0)),
     ] {

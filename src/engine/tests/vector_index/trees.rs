@@ -1,4 +1,4 @@
-//! Indexes in partitions: built, grown and split, beside faults, damage and older formats, and by the workers of a load.
+//! Indexes in partitions: built, grown and split, beside faults and damage, and by the workers of a load.
 
 use super::*;
 use crate::engine::LoadIndexing;
@@ -162,30 +162,6 @@ async fn damage_to_each_file_of_a_tree_gives_right_answers_and_a_new_tree() {
             assert_no_garbage(&engine, &bucket, &case).await;
             assert_matches_exact(&engine, &case).await;
         }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn indexes_of_an_older_level_become_one_tree_without_a_request() {
-    for (build_bytes, n_indexes) in [(512 << 20, 1), (21 << 10, 3)] {
-        let (bucket, mut options) = (memory(), manual());
-        (options.format_level, options.vector_index.build_bytes) = (10, build_bytes);
-        let old_engine = server(&bucket, 1, options);
-        load(&old_engine, 4_800).await;
-        build(&old_engine).await;
-        assert_eq!(index_keys(&*state(&old_engine).await).len(), n_indexes);
-        let engine = server(
-            &bucket,
-            2,
-            EngineOptions {
-                compaction: Compaction::default(),
-                ..in_partitions()
-            },
-        );
-        assert_matches_exact(&engine, "before").await;
-        sleep_ms(SETTLED_MS).await;
-        assert!(partitions(&*state(&engine).await).1 > 1);
-        assert_matches_exact(&old_engine, "after").await;
     }
 }
 

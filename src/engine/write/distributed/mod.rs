@@ -19,7 +19,7 @@ use super::embed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::{deletions, path};
 use crate::lsm::entry::{ClaimKind, Id16, WriteEntry};
-use crate::lsm::{Entry, LoadJob, State, load, vector_index};
+use crate::lsm::{Entry, LoadJob, State, load};
 use crate::maintain;
 use crate::namespace::{Namespace, NodeState};
 use crate::store::create_once;
@@ -128,7 +128,7 @@ pub(crate) async fn begin(namespace: &Arc<Namespace>) -> Result<LoadJob> {
             .vectors()
             .into_iter()
             .filter_map(|(_, attribute)| match attribute.kind {
-                AttributeType::Vector { dims, .. } => Some(sizes?(dims as usize).whole_rows()),
+                AttributeType::Vector { dims, .. } => Some(sizes?(dims as usize).partition_rows),
                 _ => None,
             });
     Ok(LoadJob {
@@ -138,7 +138,6 @@ pub(crate) async fn begin(namespace: &Arc<Namespace>) -> Result<LoadJob> {
         segment_bytes: policy.target_bytes,
         segment_rows: policy.target_rows,
         index_rows: index_rows.min().unwrap_or(0),
-        builds_trees: shared.options.format_level >= vector_index::TREE_LEVEL,
         sample: None,
         schema,
     })

@@ -211,5 +211,5 @@ pub(crate) async fn run_index_task(
     task: &TreeTask,
 ) -> Result<TaskOutput> {
     check_running(namespace, &namespace.live_view().await?.state, job)?;
-    maintain::run_task(namespace, task).await
+    maintain::run_shared_task(namespace, task).await
 }

@@ -103,16 +103,6 @@ def take(batches: Iterator[pyarrow.RecordBatch], sample: list[pyarrow.RecordBatc
         n_bytes, n_rows = n_bytes - batch.nbytes, n_rows - len(batch)
 
 
-def index_groups(segments: list[Segment], rows_max: int) -> list[list[Segment]]:
-    """Splits segments, in their order, into the groups that share a vector index."""
-    groups: list[list[Segment]] = []
-    for segment in segments:
-        if not groups or sum(other["rows"] for other in groups[-1]) + segment["rows"] > rows_max:
-            groups.append([])
-        groups[-1].append(segment)
-    return groups
-
-
 def build_index(job: Job, segments: list[Segment]) -> Any:
     with job.open() as database:
         return json.loads(database._native.index_load(job.namespace, json.dumps(job.terms), json.dumps(segments)))
@@ -139,9 +129,8 @@ class Workers:
 
 
 def build_indexes(job: Job, database: Database, segments: list[Segment], workers: Workers) -> list[Segment]:
-    groups = index_groups(segments, job.terms["index_rows"])
-    if sum(segment["rows"] for segment in segments) <= job.terms["index_rows"] or not job.terms["builds_trees"]:
-        return [segment for group in workers.map(build_index, job, groups) for segment in group]
+    if sum(segment["rows"] for segment in segments) <= job.terms["index_rows"]:
+        return list(workers.map(build_index, job, [segments])[0])
     step: dict[str, Any] = {"segments": segments}
     while True:
         step = json.loads(database._native.advance_load_index(job.namespace, json.dumps(job.terms), json.dumps(step)))

@@ -3,12 +3,11 @@
 //! A query misses a row's leaf when it lies in the direction of the row's residual. A spill therefore prefers a leaf where the
 //! residual is orthogonal to the earlier ones (SOAR, Sun et al. 2023).
 
-use super::clustering::Clustering;
 use crate::kernel::distance_squared;
 use crate::leaves::ranking::{Probe, Stage};
 
 /// Maximum number of leaves that a row is spilled to.
-const MAX_SPILLS: usize = 3;
+pub(super) const MAX_SPILLS: usize = 3;
 /// Groups of centroids that are scanned for a row, in square roots of their number.
 const GROUPS_PER_ROOT: usize = 5;
 /// Leaves that are scored for a row, and the nearest of them that are candidates for its spills.
@@ -51,7 +50,7 @@ impl Spill {
     }
 }
 
-/// The leaves that suit a row: the primary one, then each spill. They are packed, since their size limits the rows of an index.
+/// The leaves that suit a row: the primary one, then each spill. They are packed, since a calibration stores them for many rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Assignment(u128);
 
@@ -59,20 +58,6 @@ impl Assignment {
     /// Assigns a row to a single leaf.
     pub(super) fn without_spills(primary: u32) -> Self {
         Self(u128::MAX << LEAF_BITS | u128::from(primary))
-    }
-
-    /// Assigns a placed row, and returns its squared distance from the primary centroid too. `probes` is scratch space.
-    pub(super) fn new(
-        clustering: &Clustering,
-        placed: &[f32],
-        probes: &mut Vec<Probe>,
-    ) -> (Self, f32) {
-        clustering.rank(placed, candidate_stage(clustering.groups()), probes);
-        let centroid = |position: usize| {
-            let leaf = probes[position].leaf;
-            (clustering.point(leaf), clustering.bias(leaf))
-        };
-        (Self::among(probes, centroid), probes[0].centroid_distance)
     }
 
     /// Assigns a row to some of its nearest leaves. `centroid` gives the point and the bias of the one at a position.

@@ -2,7 +2,7 @@
 
 use crate::kernel::distance_squared;
 use crate::leaves::centroids::Centroids;
-use crate::leaves::directory::SPREAD_BIAS;
+use crate::leaves::tree::SPREAD_BIAS;
 use crate::rabitq::Space;
 use crate::types::DistanceMetric;
 
@@ -35,7 +35,7 @@ pub(super) fn spreads(space: &Space, query_norm: f32, centroids: &Centroids) -> 
             0.0
         }
     };
-    let points = centroids.points_followed_by(&[]);
+    let points = centroids.points();
     biases
         .zip(points.chunks_exact(centroids.dims))
         .map(spread)

@@ -1,6 +1,5 @@
 //! The exact neighbours of the pilot queries, found while the rows stream past.
 
-use super::model::place;
 use crate::TopK;
 use crate::clustering::nearest::Points;
 use crate::kernel::{self, norm_squared};
@@ -31,7 +30,7 @@ impl<T: Copy + Ord> PilotNeighbours<T> {
             .collect();
         let dims = space.padded_dims();
         Self {
-            points: Points::new(place(space, &vectors).chunks_exact(dims), dims),
+            points: Points::new(space.place_all(&vectors).chunks_exact(dims), dims),
             rows: pilots.iter().map(|(row, _)| *row).collect(),
             nearest: vec![TopK::new(NEIGHBOURS_PER_PILOT); pilots.len()],
         }

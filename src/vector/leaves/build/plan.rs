@@ -1,229 +1,324 @@
-//! The pass that assigns all rows, and the directory that follows from it.
+//! All that the tasks of a tree's build have in common, learned from a small sample.
 
-use std::sync::Arc;
+use std::ops::RangeInclusive;
 
-use super::assign::Assignment;
 use super::bias::bias;
-use super::calibrate::{Replays, SPILLS_PER_ROW, cheapest};
-use super::clustering::Spread;
-use super::model::{Model, place};
-use super::pilots::PilotNeighbours;
-use super::spills::{self, LastBlock, Layout};
-use crate::clustering::cutoff::Cutoff;
-use crate::executor::RangeExecutor;
-use crate::kernel::distance_squared;
-use crate::leaves::directory::Directory;
-use crate::leaves::probes::Probes;
-use crate::leaves::stop::Patience;
+use super::clustering::Clustering;
+use super::options::BuildOptions;
+use crate::clustering::outliers;
+use crate::clustering::rng::SplitMix64;
+use crate::error::Result;
+use crate::ivf::build::space;
+use crate::kernel::{distance_squared, norm_squared};
+use crate::leaves::bytes::{Reader, put_space, put_words};
+use crate::leaves::stop::{CALIBRATED_MISS_RATES, Patience};
+use crate::leaves::tree::{Group, PilotChoices, RootFields, StoredLeaf, Tree};
+use crate::rabitq::Space;
 use crate::types::DistanceMetric;
 
-/// Under dot product, queries are scaled to the norm of the row at this rank, since the longest rows are the nearest.
-const LONG_ROW_RANK: usize = 32;
-/// The size of an index tells which was chosen, if it is rounded mostly down: its blocks are padded.
-const SPILLS_ROUNDING: f32 = 0.25;
+/// Minimum sample size, which the mean and the pilots need.
+const MIN_SAMPLE_ROWS: usize = 4_096;
+/// The rows for each leaf that seed the centroids, and that suffice for a good mean.
+const SEEDING_ROWS: usize = 16;
+const REFINING_ROWS: usize = 40;
+/// A centroid that is added to an index must win this share of the rows that it was trained for. Where the index has
+/// similar rows, its own centroids win most of them.
+const MIN_WON_SHARE: f32 = 0.25;
 /// The patience of an index grows with this power of its leaves as centroids are added. Measured on text embeddings that drift.
-pub(super) const PATIENCE_EXPONENT: f32 = 0.75;
+const PATIENCE_EXPONENT: f32 = 0.75;
+/// Pilot queries: at most the sample divided by the first number, and the second.
+const PILOT_SAMPLE_DIVISOR: usize = 8;
+const MAX_PILOTS: usize = 1_024;
+/// Sampled rows for each parent: the fewest, and as many as are useful.
+const ROWS_PER_PARENT: RangeInclusive<usize> = 16..=96;
+/// The fewest parents of a partition, so that all get about as many rows.
+const PARENTS_PER_PARTITION: usize = 4;
 
-/// The assignments of the rows so far.
-#[derive(Debug)]
-pub(super) struct Planner {
-    assignments: Vec<Assignment>,
-    /// The spread of each leaf, including that of the outliers.
-    spreads: Vec<Spread>,
-    /// Negated squared norms of the rows before placement.
-    longest_rows: Cutoff,
-    neighbours: PilotNeighbours<u32>,
+/// A pass over all rows, and the work of the partitions that follows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Round {
+    /// A sample goes to the parents, and each is replaced by its children.
+    Seed,
+    /// A sample goes to the centroids, which move to its means.
+    Refine,
+    /// Every row is coded for its leaves.
+    Fill,
 }
 
-/// The leaves of every row.
-#[derive(Debug)]
-pub(super) struct Plan {
-    pub(super) directory: Directory,
-    assignments: Vec<Assignment>,
-    layout: Layout,
+impl Round {
+    /// The rounds of a build. The first refinement halves the probes of a search, and the second saves another fifth.
+    pub const ALL: [Self; 4] = [Self::Seed, Self::Refine, Self::Refine, Self::Fill];
 }
 
-impl Plan {
-    /// The leaves that hold the row at `ordinal`.
-    pub(super) fn leaves(&self, ordinal: usize) -> impl Iterator<Item = u32> + use<'_> {
-        self.layout.leaves(&self.assignments, ordinal as u32)
+/// The coarse centroids that the first round divides.
+#[derive(Debug)]
+pub struct Parents {
+    /// The centroids.
+    pub groups: Vec<Group>,
+    /// The first of them in each partition.
+    pub starts: Vec<u32>,
+}
+
+/// The terms of one build.
+#[derive(Debug, Clone)]
+pub struct TreePlan {
+    pub(super) space: Space,
+    pub(super) query_norm: f32,
+    /// The squared norm of a placed row beyond which it is an outlier.
+    pub(super) max_norm_squared: f32,
+    pub(super) seed: u32,
+    /// The rows to add, and the centroids to train for them.
+    pub(super) n_rows: u32,
+    pub(super) n_leaves: u32,
+    /// The centroids of the tree that the rows are appended to, fillers aside; 0 without one.
+    pub(super) n_base_leaves: u32,
+    /// Taken from the base, or else unknown until the plan is calibrated.
+    pub(super) tuning: PilotChoices,
+    /// The rows that serve as pilot queries: the number and the vector of each, by number.
+    pub(super) pilots: Vec<(u32, Vec<f32>)>,
+}
+
+impl TreePlan {
+    /// The rows that [`Self::new`] should get, if there are as many.
+    pub fn sample_rows(options: BuildOptions, base: Option<&Tree>, n_partitions: usize) -> usize {
+        let n_parents = count_parents(options.leaves(base), n_partitions);
+        let n_useful = ROWS_PER_PARENT.end() * n_parents;
+        n_useful
+            .min(options.vectors_in_memory() / 3)
+            .max(MIN_SAMPLE_ROWS)
     }
-}
 
-impl Planner {
-    pub(super) fn new(model: &Model, rows: u32) -> Self {
+    /// Plans a tree of about `n_partitions`, or the addition of so many to `base`. The sample has the ascending numbers of
+    /// some rows, and their `vectors`, `[rows, dims]`.
+    ///
+    /// # Panics
+    /// If the sample is empty.
+    pub fn new(
+        options: BuildOptions,
+        base: Option<&Tree>,
+        (rows, vectors): (&[u32], Vec<f32>),
+        n_partitions: usize,
+    ) -> (Self, Parents) {
+        let (dims, seed) = (options.dims, options.seed);
+        let vector = |index: u32| &vectors[index as usize * dims..][..dims];
+        let read_row = |index: u32, out: &mut [f32]| out.copy_from_slice(vector(index));
+        let (space, n_pilots) = match base {
+            Some(base) => (base.space.clone(), 0),
+            None => (
+                space(options.metric, dims, rows.len() as u32, seed, read_row),
+                MAX_PILOTS.min(rows.len().div_ceil(PILOT_SAMPLE_DIVISOR)),
+            ),
+        };
+        let pilots = SplitMix64::new(seed).stratified_sample(n_pilots, rows.len());
+        let pilots = pilots
+            .into_iter()
+            .map(|index| (rows[index as usize], vector(index).to_vec()));
+        let (pilots, mut placed) = (pilots.collect(), space.place_all(&vectors));
+        drop(vectors);
+        let max_norm_squared = outliers::remove(&mut placed, space.padded_dims());
+        let plan = Self {
+            query_norm: base.map_or_else(|| query_norm(&space, &placed), |base| base.query_norm),
+            space,
+            max_norm_squared,
+            seed: seed as u32,
+            n_rows: options.rows,
+            n_leaves: options.leaves(base) as u32,
+            n_base_leaves: base.map_or(0, |base| base.n_ranked().max(1) as u32),
+            tuning: base.map(|base| base.tuning).unwrap_or_default(),
+            pilots,
+        };
+        let parents = plan.train_parents(&placed, n_partitions);
+        (plan, parents)
+    }
+
+    /// Plans a copy of `base` without new rows, which takes only the last round.
+    pub fn without_rows(base: &Tree) -> Self {
         Self {
-            assignments: Vec::with_capacity(rows as usize),
-            spreads: vec![Spread::default(); model.clustering.len() + 1],
-            longest_rows: Cutoff::new(LONG_ROW_RANK.min(rows as usize)),
-            neighbours: PilotNeighbours::new(&model.space, &model.pilots),
+            space: base.space.clone(),
+            query_norm: base.query_norm,
+            max_norm_squared: f32::INFINITY,
+            seed: 0,
+            n_rows: 0,
+            n_leaves: 1,
+            n_base_leaves: base.n_ranked().max(1) as u32,
+            tuning: base.tuning,
+            pilots: Vec::new(),
         }
     }
 
-    /// Assigns the next rows, `[n, dims]`.
-    pub(super) fn push(&mut self, model: &Model, vectors: &[f32], executor: &impl RangeExecutor) {
-        let (dims, first_ordinal) = (model.space.dims(), self.assignments.len());
-        let task_outputs = executor.run(vectors.len() / dims, |task_rows| {
-            let (placed, mut probes) = (
-                place(
-                    &model.space,
-                    &vectors[task_rows.start * dims..task_rows.end * dims],
-                ),
-                Vec::new(),
-            );
-            let assigned_rows = placed.chunks_exact(model.space.padded_dims()).map(|row| {
-                if model.is_outlier(row) {
-                    return (
-                        Assignment::without_spills(model.clustering.len() as u32),
-                        0.0,
-                        0.0,
-                    );
-                }
-                let (assignment, distance) = Assignment::new(&model.clustering, row, &mut probes);
-                (
-                    assignment,
-                    distance,
-                    distance_squared(row, model.space.origin()),
-                )
-            });
-            (
-                assigned_rows.collect::<Vec<_>>(),
-                self.neighbours.compare(&model.space, &placed, |index| {
-                    let ordinal = (first_ordinal + task_rows.start + index) as u32;
-                    (ordinal, ordinal)
-                }),
-            )
-        });
-        for (assigned_rows, neighbours) in task_outputs {
-            self.neighbours.extend(neighbours);
-            for (assignment, distance, norm_squared) in assigned_rows {
-                self.assignments.push(assignment);
-                self.spreads[assignment.primary() as usize].add(distance);
-                self.longest_rows.push(-norm_squared);
+    fn train_parents(&self, sample: &[f32], n_partitions: usize) -> Parents {
+        let dims = self.space.padded_dims();
+        let n_rows = sample.len() / dims;
+        let count = count_parents(self.n_leaves as usize, n_partitions)
+            .min(n_rows / ROWS_PER_PARENT.start());
+        let (clustering, sizes) = Clustering::parents(sample, dims, count.max(1), self.seed.into());
+        let (mut starts, mut n_before) = (Vec::new(), 0);
+        for (parent, size) in (0..).zip(sizes) {
+            if (n_before + size / 2) * n_partitions >= starts.len() * n_rows
+                && starts.len() < n_partitions
+            {
+                starts.push(parent);
             }
+            n_before += size;
+        }
+        Parents {
+            groups: self.groups(&clustering),
+            starts,
         }
     }
 
-    /// Chooses the spills and calibrates the stop rule.
-    pub(super) fn finish(self, model: &Model) -> Plan {
-        if let Some(base) = model.base() {
-            return self.finish_like(base, model);
-        }
-        let counts = SPILLS_PER_ROW.map(|spills| spills * self.assignments.len());
-        let layouts = spills::layouts(
-            &self.assignments,
-            self.spreads.len(),
-            counts,
-            LastBlock::Filled,
-        );
-        let directory = Arc::new(self.directory(model, &layouts[0]));
-        let Self {
-            assignments,
-            neighbours,
-            ..
-        } = self;
-        let replays = replay(
-            model,
-            &directory,
-            &assignments,
-            &layouts,
-            neighbours.into_nearest(),
-        );
-        let choices = replays.into_iter().zip(layouts);
-        let (layout, patience) =
-            cheapest(choices.map(|(replays, layout)| (replays, layout.blocks_per_leaf(), layout)));
-        let mut directory = Arc::unwrap_or_clone(directory);
-        (directory.first_blocks, directory.patience) = (layout.first_blocks.clone(), patience);
-        Plan {
-            directory,
-            assignments,
-            layout,
+    /// The space of the tree.
+    pub fn space(&self) -> &Space {
+        &self.space
+    }
+
+    /// Whether the rows are appended to a tree.
+    pub(super) fn has_base(&self) -> bool {
+        self.n_base_leaves > 0
+    }
+
+    pub(super) fn is_outlier(&self, placed: &[f32]) -> bool {
+        norm_squared(placed) > self.max_norm_squared
+    }
+
+    /// The number of rows for each one that takes part in a round.
+    pub(super) fn stride(&self, round: Round) -> usize {
+        let leaf_rows = (self.n_rows / self.n_leaves) as usize;
+        match round {
+            Round::Seed => (leaf_rows / SEEDING_ROWS).max(1),
+            Round::Refine => (leaf_rows / REFINING_ROWS).max(1),
+            Round::Fill => 1,
         }
     }
 
-    /// Takes the spills and the stop rule from an index that the rows are appended to. Pilots would need all of its vectors.
-    fn finish_like(self, base: &Directory, model: &Model) -> Plan {
-        let spills_per_row = (base.entries_per_row() - 1.0 + SPILLS_ROUNDING) as usize;
-        let count = spills_per_row.min(SPILLS_PER_ROW[2]) * self.assignments.len();
-        let [layout] = spills::layouts(
-            &self.assignments,
-            self.spreads.len(),
-            [count],
-            LastBlock::Partial,
+    /// Whether a row takes part in a round. A pilot that had drawn a centroid towards itself would be an easier query than real ones.
+    pub(super) fn takes(&self, round: Round, row: u32) -> bool {
+        let is_drawn = || {
+            SplitMix64::new(u64::from(row) << 2 | round as u64).next_below(self.stride(round)) == 0
+        };
+        round == Round::Fill
+            || (is_drawn()
+                && self
+                    .pilots
+                    .binary_search_by_key(&row, |pilot| pilot.0)
+                    .is_err())
+    }
+
+    /// The refining rows that a centroid needs to stay.
+    pub(super) fn min_leaf_rows(&self) -> u32 {
+        let leaf_rows = (self.n_rows / self.n_leaves) as usize / self.stride(Round::Refine);
+        let share = if self.has_base() { MIN_WON_SHARE } else { 0.0 };
+        ((share * leaf_rows as f32) as u32).max(1)
+    }
+
+    /// Trained centroids as queries rank them.
+    pub(super) fn groups(&self, clustering: &Clustering) -> Vec<Group> {
+        let biases = clustering
+            .points_and_spreads()
+            .map(|(point, spread)| bias(&self.space, self.query_norm, point, spread));
+        Group::split(&clustering.centroids.with_biases(biases.collect()))
+    }
+
+    /// The fields of the root of a tree of `n_rows`.
+    pub(super) fn root_fields(&self, n_rows: u32, outliers: StoredLeaf) -> RootFields {
+        RootFields {
+            space: self.space.clone(),
+            rows: n_rows,
+            query_norm: self.query_norm,
+            tuning: self.tuning,
+            outliers,
+        }
+    }
+
+    /// Encodes the root of a tree of `n_rows`, given the [head](crate::leaves::partition_head) of each partition.
+    ///
+    /// Errors: `Corrupted` for an invalid head.
+    pub fn encode_root(
+        &self,
+        n_rows: u32,
+        heads: &[Vec<u8>],
+        outliers: StoredLeaf,
+    ) -> Result<Vec<u8>> {
+        let mut fields = self.root_fields(n_rows, outliers);
+        let tree = Tree::from_bytes(
+            self.space.metric(),
+            self.space.dims(),
+            &fields.encode(heads),
+        )?;
+        // Pilots would need all vectors of the base.
+        if self.has_base() {
+            let growth =
+                (tree.n_ranked() as f32 / self.n_base_leaves as f32).powf(PATIENCE_EXPONENT);
+            fields
+                .tuning
+                .patience
+                .0
+                .iter_mut()
+                .for_each(|patience| *patience *= growth);
+        }
+        Ok(fields.encode(heads))
+    }
+
+    /// Encodes the plan, for the tasks of its build.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        put_space(&mut bytes, &self.space);
+        put_words(
+            &mut bytes,
+            [
+                self.query_norm.to_bits(),
+                self.max_norm_squared.to_bits(),
+                self.seed,
+            ],
         );
-        let directory = self.directory(model, &layout);
-        let growth = directory.centroids.n_ranked() as f32 / base.centroids.n_ranked() as f32;
-        let growth = growth.powf(PATIENCE_EXPONENT);
-        Plan {
-            directory: Directory {
-                patience: Patience(base.patience.0.map(|patience| growth * patience)),
-                ..directory
+        put_words(&mut bytes, [self.n_rows, self.n_leaves, self.n_base_leaves]);
+        put_words(&mut bytes, self.tuning.patience.0.map(f32::to_bits));
+        put_words(&mut bytes, [self.tuning.max_spill_cost.into()]);
+        for (row, vector) in &self.pilots {
+            put_words(&mut bytes, [*row]);
+            put_words(&mut bytes, vector.iter().map(|x| x.to_bits()));
+        }
+        bytes
+    }
+
+    /// Decodes a plan for vectors of `dims` components, at least 1. Errors: `Corrupted`.
+    pub fn from_bytes(metric: DistanceMetric, dims: usize, bytes: &[u8]) -> Result<Self> {
+        let mut reader = Reader(bytes);
+        let mut plan = Self {
+            space: reader.space(metric, dims)?,
+            query_norm: reader.floats(1)?[0],
+            max_norm_squared: f32::from_bits(reader.read_u32()?),
+            seed: reader.read_u32()?,
+            n_rows: reader.read_u32()?,
+            n_leaves: reader.read_u32()?.max(1),
+            n_base_leaves: reader.read_u32()?,
+            tuning: PilotChoices {
+                patience: Patience(reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0]),
+                max_spill_cost: reader.read_u32()? as u16,
             },
-            assignments: self.assignments,
-            layout,
-        }
-    }
-
-    /// A directory that ranks leaves, but cannot stop a search yet.
-    fn directory(&self, model: &Model, layout: &Layout) -> Directory {
-        let Model {
-            space, clustering, ..
-        } = model;
-        let query_norm = if space.metric() == DistanceMetric::DotProduct {
-            let base_norm = model.base().map_or(0.0, |base| base.query_norm);
-            self.longest_rows.value().abs().sqrt().max(base_norm)
-        } else {
-            0.0
+            pilots: Vec::new(),
         };
-        // A fixed centroid cannot follow far rows. If they widened its leaf, queries near them would rank it too late.
-        let fixed_spreads = clustering
-            .fixed
-            .as_ref()
-            .map_or(&[][..], |fixed| &fixed.spreads);
-        let bias = |leaf: u32| {
-            let fixed_spread = fixed_spreads.get(leaf as usize).copied();
-            let spread = fixed_spread.unwrap_or_else(|| self.spreads[leaf as usize].mean());
-            bias(space, query_norm, clustering.point(leaf), spread)
-        };
-        Directory {
-            space: space.clone(),
-            rows: self.assignments.len() as u32,
-            query_norm,
-            patience: Patience::default(),
-            centroids: clustering.with_biases((0..clustering.len() as u32).map(bias).collect()),
-            first_blocks: layout.first_blocks.clone(),
+        while !reader.0.is_empty() {
+            plan.pilots.push((reader.read_u32()?, reader.floats(dims)?));
         }
+        Ok(plan)
     }
 }
 
-/// Replays the searches of the pilots under each layout.
-fn replay(
-    model: &Model,
-    directory: &Arc<Directory>,
-    assignments: &[Assignment],
-    layouts: &[Layout],
-    neighbours: Vec<Vec<u32>>,
-) -> Vec<Replays> {
-    let mut first_ranks = vec![Vec::new(); layouts.len()];
-    let mut rank_of = vec![0; directory.leaves()];
-    for ((_, vector), neighbours) in model.pilots.iter().zip(neighbours) {
-        let query = directory.query(vector);
-        let mut probes = Probes::new(Arc::clone(directory).into(), &query);
-        for (probe, rank) in probes.first(&query, usize::MAX).iter().zip(0..) {
-            rank_of[probe.leaf as usize] = rank;
-        }
-        for (layout, first_ranks) in layouts.iter().zip(&mut first_ranks) {
-            let first_rank = |ordinal: &u32| {
-                layout
-                    .leaves(assignments, *ordinal)
-                    .map(|leaf| rank_of[leaf as usize])
-                    .min()
-            };
-            first_ranks.push(neighbours.iter().filter_map(first_rank).collect());
-        }
+fn count_parents(n_leaves: usize, n_partitions: usize) -> usize {
+    n_leaves
+        .isqrt()
+        .max(PARENTS_PER_PARTITION * n_partitions)
+        .min(n_leaves)
+}
+
+/// Under dot product the longest rows are the nearest, so queries are scaled to the longest of a placed sample.
+fn query_norm(space: &Space, sample: &[f32]) -> f32 {
+    if space.metric() != DistanceMetric::DotProduct {
+        return 0.0;
     }
-    first_ranks
-        .iter()
-        .map(|ranks| Replays::new(ranks, directory.leaves()))
-        .collect()
+    let squares = sample
+        .chunks_exact(space.padded_dims())
+        .map(|row| distance_squared(row, space.origin()));
+    squares.fold(0.0, f32::max).sqrt()
 }

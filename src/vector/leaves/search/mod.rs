@@ -12,9 +12,8 @@ use std::sync::Arc;
 
 use self::scan::IndexScan;
 use self::shortlist::Shortlist;
-use super::directory::Directory;
-use super::index::LeafIndex;
 use super::stop;
+use super::tree::Tree;
 use crate::ivf::SearchWork;
 use crate::rabitq::scaled_to;
 
@@ -61,19 +60,13 @@ impl JointSearch {
     ///
     /// # Panics
     /// If `vector` has other dimensions than an index.
-    pub fn new(
-        indexes: Vec<impl Into<LeafIndex>>,
-        vector: &[f32],
-        k: usize,
-        miss_rate: f64,
-    ) -> Self {
+    pub fn new(indexes: Vec<Arc<Tree>>, vector: &[f32], k: usize, miss_rate: f64) -> Self {
         let miss_rate = miss_rate.max(MIN_MISS_RATE);
-        let indexes: Vec<LeafIndex> = indexes.into_iter().map(Into::into).collect();
-        let n_rows = indexes.iter().map(|index| index.rows() as usize).sum();
+        let n_rows = indexes.iter().map(|index| index.rows as usize).sum();
         // Estimates are comparable only for the same query. The longest rows are the nearest, so their index sets its norm.
-        let norms = indexes.iter().map(LeafIndex::query_norm);
+        let norms = indexes.iter().map(|index| index.query_norm);
         let vector = scaled_to(norms.fold(0.0, f32::max), vector);
-        let scan = |(leaves, index)| IndexScan::new(index, leaves, &vector, miss_rate);
+        let scan = |(tree, index)| IndexScan::new(index, tree, &vector, miss_rate);
         Self {
             scans: indexes.into_iter().zip(0..).map(scan).collect(),
             shortlist: Shortlist::new(k.min(n_rows), miss_rate),
@@ -101,14 +94,14 @@ impl JointSearch {
         (!round.iter().all(Vec::is_empty)).then_some(Step::Scan(round))
     }
 
-    /// Like [`Self::next_step`], for indexes that are whole.
+    /// Like [`Self::next_step`], for trees that have all their pages.
     ///
     /// # Panics
     /// If a tree needs pages.
     pub fn next_round(&mut self) -> Option<Vec<Vec<u32>>> {
         match self.next_step()? {
             Step::Scan(round) => Some(round),
-            Step::Load(_) => panic!("a tree is searched step by step"),
+            Step::Load(_) => panic!("a tree that lacks pages is searched step by step"),
         }
     }
 
@@ -225,45 +218,5 @@ impl JointSearch {
     /// `k`, if that many match.
     pub fn finish(self) -> Vec<(usize, u32)> {
         self.shortlist.into_candidates()
-    }
-}
-
-/// A [`JointSearch`] of a single index.
-#[derive(Debug)]
-pub struct Search(JointSearch);
-
-impl Search {
-    /// Starts a search, as [`JointSearch::new`] does.
-    pub fn new(directory: Arc<Directory>, vector: &[f32], k: usize, miss_rate: f64) -> Self {
-        Self(JointSearch::new(vec![directory], vector, k, miss_rate))
-    }
-
-    /// The leaves that [`Self::scan`] needs next; `None` once the search is complete.
-    pub fn next_round(&mut self) -> Option<Vec<u32>> {
-        self.0.next_round()?.pop()
-    }
-
-    /// The next `count` leaves that the search would probe, beginning with those of the current round.
-    pub fn upcoming(&mut self, count: usize) -> Vec<u32> {
-        self.0.upcoming(0, count)
-    }
-
-    /// Scans the leaves of the round, as [`JointSearch::scan`] does.
-    pub fn scan<'a>(
-        &mut self,
-        leaf_bytes: impl Fn(u32) -> &'a [u8],
-        is_match: impl FnMut(u32) -> bool,
-    ) {
-        self.0.scan(0, leaf_bytes, is_match);
-    }
-
-    /// The work so far.
-    pub fn work(&self) -> SearchWork {
-        self.0.work(0)
-    }
-
-    /// Returns the rows to rerank by exact distance, each once, likeliest first. There are at least `k`, if that many match.
-    pub fn finish(self) -> Vec<u32> {
-        self.0.finish().into_iter().map(|(_, row)| row).collect()
     }
 }

@@ -1,14 +1,16 @@
 //! The scan of one index within a search.
 
+use std::sync::Arc;
+
 use super::hits::{self, HitQuery, LeafData, ProbedBlock};
 use super::rejected::RejectedRows;
 use super::shortlist::{Cutoffs, Hit, Shortlist};
 use crate::ivf::{SearchWork, deviations};
 use crate::kernel::prefetch;
 use crate::leaves::block::block_bytes;
-use crate::leaves::index::LeafIndex;
 use crate::leaves::probes::Probes;
 use crate::leaves::ranking::Probe;
+use crate::leaves::tree::Tree;
 use crate::rabitq::{BLOCK_ROWS, CodeQuery};
 
 /// The leaves that show how far apart the rows around a query lie.
@@ -33,14 +35,14 @@ pub(super) struct IndexScan {
 
 impl IndexScan {
     /// Starts a scan. Under dot product, `vector` is already scaled.
-    pub(super) fn new(index: u32, leaves: LeafIndex, vector: &[f32], miss_rate: f64) -> Self {
+    pub(super) fn new(index: u32, tree: Arc<Tree>, vector: &[f32], miss_rate: f64) -> Self {
         // A row with several codes passes with its lowest estimate, so a narrower error bound loses as few.
-        let deviations = deviations(miss_rate) / leaves.entries_per_row().sqrt().sqrt();
-        let query = CodeQuery::new(leaves.space(), vector).with_deviations(deviations);
+        let deviations = deviations(miss_rate) / tree.entries_per_row().sqrt().sqrt();
+        let query = CodeQuery::new(&tree.space, vector).with_deviations(deviations);
         Self {
             index,
-            patience: leaves.patience(miss_rate),
-            probes: Probes::new(leaves, &query),
+            patience: tree.tuning.patience.for_miss_rate(miss_rate),
+            probes: Probes::new(tree, &query),
             query,
             n_scanned: 0,
             round_end: 0,
@@ -70,7 +72,7 @@ impl IndexScan {
     /// The mean spread of the nearest leaves; infinite where it says nothing about the distance of near rows.
     pub(super) fn nearby_spread(&self) -> f32 {
         let nearest = self.probes.ranked().iter().take(NEARBY_LEAVES);
-        let spreads = nearest.filter_map(|probe| self.probes.index().spread(probe.leaf));
+        let spreads = nearest.filter_map(|probe| self.probes.tree().spread(probe.leaf));
         match spreads.fold((0.0, 0), |(sum, count), spread| (sum + spread, count + 1)) {
             (_, 0) => f32::INFINITY,
             (sum, count) => sum / count as f32,
@@ -122,7 +124,7 @@ impl IndexScan {
                     for hit in hits::decode(bytes, self.index, rank as u32) {
                         self.offer(hit, shortlist, is_match);
                     }
-                    let range = self.probes.index().range(probe.leaf);
+                    let range = self.probes.tree().range(probe.leaf);
                     self.n_blocks += (range.end - range.start) as usize / size;
                 }
             }

@@ -1,7 +1,5 @@
 //! Filters that follow the vectors, and the cost of the others.
 
-use std::sync::Arc;
-
 use super::{TestIndex, row_number, texts};
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::ivf::tests::topics::{LARGEST, OTHERS, Rows, TENANT, TopicFilter, Topics, nearest};
@@ -41,11 +39,8 @@ impl Indexes {
         n_ahead: usize,
         is_match: impl Fn(usize, usize) -> bool,
     ) -> (NumbersInParts, NumbersInParts) {
-        let directories = self
-            .indexes
-            .iter()
-            .map(|index| Arc::clone(&index.directory));
-        let mut search = JointSearch::new(directories.collect(), query, 10, DEFAULT_MISS_RATE);
+        let trees = self.indexes.iter().map(TestIndex::tree);
+        let mut search = JointSearch::new(trees.collect(), query, 10, DEFAULT_MISS_RATE);
         for (part, selectivity) in selectivities.iter().enumerate() {
             search.set_selectivity(part, *selectivity);
         }
@@ -123,7 +118,8 @@ fn recall_holds_with_one_two_and_five_indexes_if_the_nearest_rows_do_not_match()
             0.98,
         ),
         // Small topics share a leaf here. The rows of one then have nearly the same code, and are lost together to its error.
-        (Topics::NARROW, LARGEST, Cosine, &[20_000, 1_500], 0.96),
+        // The recall varies from 0.95 to 0.995 with the seed of the rotation.
+        (Topics::NARROW, LARGEST, Cosine, &[20_000, 1_500], 0.94),
     ] {
         let indexes = Indexes::new(metric, topics.dims, topics.parts(sizes));
         for (name, filter) in [("filter", filter), ("deleted topic", OTHERS)] {

@@ -1,7 +1,6 @@
 //! Leaves that are scanned apart from their search.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use super::{TestIndex, clumps, texts};
 use crate::ivf::DEFAULT_MISS_RATE;
@@ -29,8 +28,7 @@ fn search(
     is_remote: Predicate,
     n_ahead: usize,
 ) -> (Outcome, usize) {
-    let directories = vec![Arc::clone(&index.directory)];
-    let mut search = JointSearch::new(directories, query, 10, DEFAULT_MISS_RATE);
+    let mut search = JointSearch::new(vec![index.tree()], query, 10, DEFAULT_MISS_RATE);
     let mut hits = BTreeMap::new();
     while let Some(round) = search.next_round() {
         let n_upcoming = search.upcoming(0, round[0].len() + n_ahead).len();
@@ -98,6 +96,6 @@ fn most_scanned_codes_are_no_hits() {
 fn finder_refuses_a_query_of_other_dimensions() {
     let index = TestIndex::new(Cosine, texts(200, DIMS, 6, 1), DIMS);
     let query = texts(1, DIMS, 6, 2);
-    let search = JointSearch::new(vec![index.directory], &query, 10, DEFAULT_MISS_RATE);
+    let search = JointSearch::new(vec![index.tree()], &query, 10, DEFAULT_MISS_RATE);
     assert!(HitFinder::new(search.hit_query(0), 4 * DIMS).is_none());
 }

@@ -1,5 +1,3 @@
-use std::sync::Arc;
-
 use super::{TestIndex, row_number, texts};
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::leaves::JointSearch;
@@ -25,8 +23,8 @@ fn search(
     query: &[f32],
     is_match: impl Fn(usize, u32) -> bool,
 ) -> (Vec<(usize, u32)>, u64) {
-    let directories = indexes.iter().map(|index| Arc::clone(&index.directory));
-    let mut search = JointSearch::new(directories.collect(), query, 10, DEFAULT_MISS_RATE);
+    let trees = indexes.iter().map(TestIndex::tree);
+    let mut search = JointSearch::new(trees.collect(), query, 10, DEFAULT_MISS_RATE);
     while search.next_round().is_some() {
         for (position, index) in indexes.iter().enumerate() {
             search.scan(

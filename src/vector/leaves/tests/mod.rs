@@ -6,17 +6,18 @@ mod damage;
 mod filters;
 mod hits;
 mod joint;
+mod memory_tree;
 mod search;
 mod tree;
 
-use std::ops::Range;
 use std::sync::Arc;
 
-use super::{BuildOptions, Builder, Directory, Progress, Search};
-use crate::executor::RangeExecutor;
+use self::memory_tree::{Base, MemoryTree};
+use super::{BuildOptions, JointSearch, Tree};
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::ivf::tests::texts;
 use crate::kernel::tests::Numbers;
+use crate::leaves;
 use crate::types::DistanceMetric;
 use crate::{PreparedQuery, TopK};
 
@@ -33,17 +34,6 @@ fn clumps(rows: usize, dims: usize, seed: u64) -> Vec<f32> {
     noise.into_iter().enumerate().map(component).collect()
 }
 
-/// Runs a range in so many parts.
-struct Parts(usize);
-
-impl RangeExecutor for Parts {
-    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
-        (0..self.0)
-            .map(|task| work(end * task / self.0..end * (task + 1) / self.0))
-            .collect()
-    }
-}
-
 /// The number that the row at an ordinal is built with: not the ordinal, and never the 0 of padding.
 fn row_number(ordinal: usize) -> u32 {
     3 * ordinal as u32 + 1
@@ -52,10 +42,7 @@ fn row_number(ordinal: usize) -> u32 {
 struct TestIndex {
     options: BuildOptions,
     vectors: Vec<f32>,
-    directory: Arc<Directory>,
-    leaves: Vec<u8>,
-    /// The bytes that each pass returned.
-    pass_bytes: Vec<usize>,
+    stored: MemoryTree,
 }
 
 /// The means over some searches.
@@ -76,72 +63,57 @@ fn options(metric: DistanceMetric, vectors: &[f32], dims: usize) -> BuildOptions
     }
 }
 
+/// The candidates of a search in one index.
+fn found_rows(search: JointSearch) -> Vec<u32> {
+    search.finish().into_iter().map(|(_, row)| row).collect()
+}
+
 impl TestIndex {
     fn new(metric: DistanceMetric, vectors: Vec<f32>, dims: usize) -> Self {
-        Self::build(options(metric, &vectors, dims), vectors, 1_000, &Parts(1))
+        Self::in_partitions(metric, vectors, dims, 1)
     }
 
-    fn build(
-        options: BuildOptions,
-        vectors: Vec<f32>,
-        batch_rows: usize,
-        executor: &Parts,
-    ) -> Self {
-        Self::run(
-            Builder::new(options),
-            options,
-            vectors,
-            0,
-            batch_rows,
-            executor,
-        )
-    }
-
-    /// Feeds a builder with rows whose ordinals begin at `first_ordinal`.
-    fn run(
-        mut builder: Builder,
-        options: BuildOptions,
-        vectors: Vec<f32>,
-        first_ordinal: usize,
-        batch_rows: usize,
-        executor: &Parts,
-    ) -> Self {
-        let rows = Vec::from_iter(
-            (first_ordinal..)
-                .take(options.rows as usize)
-                .map(row_number),
-        );
-        let (mut leaves, mut pass_bytes) = (Vec::new(), Vec::new());
-        let directory = loop {
-            for (rows, vectors) in rows
-                .chunks(batch_rows)
-                .zip(vectors.chunks(batch_rows * options.dims))
-            {
-                builder.push(rows, vectors, executor);
-            }
-            let (bytes, progress) = builder.end_pass();
-            pass_bytes.push(bytes.len());
-            leaves.extend(bytes);
-            match progress {
-                Progress::NextPass(next_builder) => builder = next_builder,
-                Progress::Done(directory) => break directory,
-            }
-        };
-        // Every test searches the stored form.
-        let decoded_directory =
-            Directory::from_bytes(options.metric, options.dims, &directory.to_bytes());
+    fn in_partitions(metric: DistanceMetric, vectors: Vec<f32>, dims: usize, count: usize) -> Self {
+        let options = options(metric, &vectors, dims);
+        let rows = Vec::from_iter((0..options.rows as usize).map(row_number));
         Self {
+            stored: MemoryTree::build(options, (&rows, &vectors), count, None),
             options,
             vectors,
-            directory: Arc::new(decoded_directory.expect("a directory")),
-            leaves,
-            pass_bytes,
         }
     }
 
+    /// Appends `vectors` in so many partitions. Of the earlier rows, those that pass `is_kept` remain.
+    fn appended(
+        &self,
+        vectors: &[f32],
+        n_partitions: usize,
+        is_kept: impl Fn(u32) -> bool,
+    ) -> Self {
+        let options = options(self.options.metric, vectors, self.options.dims);
+        let n_before = self.vectors.len() / options.dims;
+        let rows = Vec::from_iter((n_before..n_before + options.rows as usize).map(row_number));
+        let base = Base {
+            stored: &self.stored,
+            is_kept: &is_kept,
+            n_kept: (0..n_before)
+                .map(row_number)
+                .filter(|row| is_kept(*row))
+                .count() as u32,
+        };
+        Self {
+            stored: MemoryTree::build(options, (&rows, vectors), n_partitions, Some(base)),
+            options,
+            vectors: [&self.vectors[..], vectors].concat(),
+        }
+    }
+
+    fn tree(&self) -> Arc<Tree> {
+        Arc::clone(&self.stored.tree)
+    }
+
     fn leaf(&self, leaf: u32) -> &[u8] {
-        let range = self.directory.range(leaf);
-        &self.leaves[range.start as usize..range.end as usize]
+        self.stored.leaf(leaf)
     }
 
     /// The candidates of a search, and the number of leaves that it probed.
@@ -152,12 +124,12 @@ impl TestIndex {
         miss_rate: f64,
         is_match: impl Fn(u32) -> bool,
     ) -> (Vec<u32>, u64) {
-        let mut search = Search::new(Arc::clone(&self.directory), query, k, miss_rate);
+        let mut search = JointSearch::new(vec![self.tree()], query, k, miss_rate);
         while search.next_round().is_some() {
-            search.scan(|leaf| self.leaf(leaf), &is_match);
+            search.scan(0, |leaf| self.leaf(leaf), &is_match);
         }
-        let probed = search.work().clusters;
-        (search.finish(), probed)
+        let probed = search.work(0).clusters;
+        (found_rows(search), probed)
     }
 
     fn exact(&self, query: &[f32], k: usize, is_match: impl Fn(u32) -> bool) -> Vec<u32> {
@@ -188,7 +160,7 @@ impl TestIndex {
             let exact = self.exact(query, k, &is_match);
             let hits = exact.iter().filter(|row| candidates.contains(row)).count();
             outcome.recall += hits as f64 / (exact.len() * n_queries) as f64;
-            outcome.probed += probed as f64 / (self.directory.leaves() * n_queries) as f64;
+            outcome.probed += probed as f64 / (self.tree().probed_leaves_max() * n_queries) as f64;
         }
         outcome
     }

@@ -72,6 +72,17 @@ impl Group {
         self
     }
 
+    /// The entry in a head, given the checksum of the page.
+    pub(super) fn entry(&self, checksum: u32) -> GroupEntry {
+        GroupEntry {
+            bits: self.centroids.bits,
+            n_ranked: self.centroids.n_ranked() as u32,
+            n_blocks: self.first_blocks[BLOCK_ROWS],
+            checksum,
+            bias: self.centroids.group_biases[0],
+        }
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut page = [&self.centroids.scan[..], &self.centroids.codes].concat();
         put_words(

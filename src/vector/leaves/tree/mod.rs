@@ -5,6 +5,8 @@
 //!
 //! Owns: the layout of the root and the pages. Must not know: how they are built. Read first: [`Tree`], then `group.rs`.
 
+mod costs;
+mod directory;
 mod group;
 mod partition;
 
@@ -24,6 +26,9 @@ use crate::types::DistanceMetric;
 
 pub use self::group::{Group, StoredLeaf};
 pub use self::partition::{decode_partition, encode_partition, partition_head};
+
+/// The bias of a leaf, in mean squared distances of its rows: at equal distance, a wide leaf holds fewer near rows.
+pub(super) const SPREAD_BIAS: f32 = 0.6;
 
 /// The choices that the pilot queries of a build have made.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -47,6 +52,8 @@ pub struct Tree {
     pub(super) mean_codes: Vec<u8>,
     pub(super) group_biases: Vec<f32>,
     groups: Vec<PagedGroup>,
+    /// The centroids that are no fillers.
+    n_ranked: usize,
     /// The size of each partition's head and pages.
     partition_bytes: Vec<u64>,
     outlier_blocks: Range<u64>,
@@ -75,19 +82,19 @@ pub struct PageLocation {
 }
 
 /// The fields of a root that belong to no partition.
-pub(super) struct RootFields<'a> {
-    pub(super) space: &'a Space,
+pub(super) struct RootFields {
+    pub(super) space: Space,
     pub(super) rows: u32,
     pub(super) query_norm: f32,
     pub(super) tuning: PilotChoices,
     pub(super) outliers: StoredLeaf,
 }
 
-impl RootFields<'_> {
+impl RootFields {
     /// Encodes the root of the partitions with these heads.
     pub(super) fn encode(&self, heads: &[Vec<u8>]) -> Vec<u8> {
         let mut root = Vec::new();
-        put_space(&mut root, self.space);
+        put_space(&mut root, &self.space);
         put_words(&mut root, [self.rows, self.query_norm.to_bits()]);
         put_words(&mut root, self.tuning.patience.0.map(f32::to_bits));
         let n_blocks = self.outliers.blocks(self.space.padded_dims());
@@ -110,22 +117,23 @@ impl Tree {
     /// Errors: `Corrupted`.
     pub fn from_bytes(metric: DistanceMetric, dims: usize, bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader(bytes);
-        let mut tree = Self {
-            space: reader.space(metric, dims)?,
+        let space = reader.space(metric, dims)?;
+        let block_bytes = block_bytes(space.padded_dims()) as u64;
+        let fields = RootFields {
+            space,
             rows: reader.read_u32()?,
             query_norm: reader.floats(1)?[0],
             tuning: PilotChoices {
                 patience: Patience(reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0]),
                 max_spill_cost: reader.read_u32()? as u16,
             },
-            outlier_blocks: 0..reader.read_u32()?.into(),
-            outlier_checksum: reader.read_u32()?,
-            mean_codes: Vec::new(),
-            group_biases: Vec::new(),
-            groups: Vec::new(),
-            partition_bytes: Vec::new(),
-            memory_bytes: AtomicU64::new(bytes.len() as u64),
+            outliers: StoredLeaf {
+                bytes: block_bytes * u64::from(reader.read_u32()?),
+                checksum: reader.read_u32()?,
+            },
         };
+        let mut tree = Self::of_groups(fields, Vec::new());
+        tree.memory_bytes = AtomicU64::new(bytes.len() as u64);
         while !reader.0.is_empty() || tree.groups.is_empty() {
             tree.add_partition(&mut reader)?;
         }
@@ -135,26 +143,74 @@ impl Tree {
         Ok(tree)
     }
 
+    /// A tree that has all its pages, and so no partitions to load them from.
+    pub(super) fn of_groups(fields: RootFields, groups: Vec<Group>) -> Self {
+        let dims = fields.space.padded_dims();
+        let mut tree = Self {
+            outlier_blocks: 0..fields.outliers.blocks(dims).into(),
+            outlier_checksum: fields.outliers.checksum,
+            space: fields.space,
+            rows: fields.rows,
+            query_norm: fields.query_norm,
+            tuning: fields.tuning,
+            mean_codes: Vec::new(),
+            group_biases: Vec::new(),
+            groups: Vec::new(),
+            n_ranked: 0,
+            partition_bytes: Vec::new(),
+            memory_bytes: AtomicU64::new(0),
+        };
+        for group in groups {
+            *tree.memory_bytes.get_mut() += group::page_bytes(dims, group.centroids.bits) as u64;
+            let paged_group = tree.add_group(group.entry(0), &group.centroids.mean_codes, 0);
+            paged_group.page = OnceLock::from(Box::new(group));
+        }
+        tree
+    }
+
     fn add_partition(&mut self, reader: &mut Reader<'_>) -> Result<()> {
         let (dims, bytes_before) = (self.space.padded_dims(), reader.0.len());
         let entries = read_head(dims, reader)?;
         let mut page_offset = (bytes_before - reader.0.len()) as u64;
         for (entry, mean_code) in entries {
-            self.mean_codes.extend(mean_code);
-            self.group_biases.push(entry.bias);
-            self.groups.push(PagedGroup {
-                entry,
-                partition: self.partition_bytes.len(),
-                page_offset,
-                first_block: self.outlier_blocks.start,
-                page: OnceLock::new(),
-            });
+            self.add_group(entry, mean_code, page_offset);
             page_offset += group::page_bytes(dims, entry.bits) as u64;
-            self.outlier_blocks.start += u64::from(entry.n_blocks);
-            self.outlier_blocks.end += u64::from(entry.n_blocks);
         }
         self.partition_bytes.push(page_offset);
         Ok(())
+    }
+
+    fn add_group(
+        &mut self,
+        entry: GroupEntry,
+        mean_code: &[u8],
+        page_offset: u64,
+    ) -> &mut PagedGroup {
+        let first_block = self.outlier_blocks.start;
+        self.outlier_blocks.start += u64::from(entry.n_blocks);
+        self.outlier_blocks.end += u64::from(entry.n_blocks);
+        self.mean_codes.extend(mean_code);
+        self.group_biases.push(entry.bias);
+        self.n_ranked += entry.n_ranked as usize;
+        let number = self.groups.len();
+        self.groups.push(PagedGroup {
+            entry,
+            partition: self.partition_bytes.len(),
+            page_offset,
+            first_block,
+            page: OnceLock::new(),
+        });
+        &mut self.groups[number]
+    }
+
+    /// The number of leaves, including those of fillers and of the outliers.
+    pub fn leaves(&self) -> usize {
+        self.outlier_leaf() as usize + 1
+    }
+
+    /// The size of all leaves.
+    pub fn leaf_bytes(&self) -> u64 {
+        self.bytes_of(0..self.blocks()).end
     }
 
     /// The number of groups.
@@ -243,16 +299,30 @@ impl Tree {
         Some((range, page.checksums[position]))
     }
 
-    pub(super) fn blocks(&self) -> u64 {
+    /// The range of a leaf in the bytes of all leaves. Leaves with nearby centroids mostly lie close together.
+    ///
+    /// # Panics
+    /// If there is no such leaf, or its page is not loaded. The pages of the leaves that a search names are loaded.
+    #[inline]
+    pub fn range(&self, leaf: u32) -> Range<u64> {
+        self.leaf(leaf).expect("the page of the leaf is loaded").0
+    }
+
+    /// The mean squared distance of a ranked leaf's rows from its centroid; `None` for the outliers, and under dot product, whose
+    /// distances are not comparable with that spread.
+    pub(super) fn spread(&self, leaf: u32) -> Option<f32> {
+        let biases = &self.group(leaf / BLOCK_ROWS as u32)?.centroids.biases;
+        let spread = biases[leaf as usize % BLOCK_ROWS] / SPREAD_BIAS;
+        (self.space.metric() != DistanceMetric::DotProduct).then_some(spread)
+    }
+
+    fn blocks(&self) -> u64 {
         self.outlier_blocks.end
     }
 
     /// The number of centroids that are no fillers.
     pub(super) fn n_ranked(&self) -> usize {
-        self.groups
-            .iter()
-            .map(|group| group.entry.n_ranked as usize)
-            .sum()
+        self.n_ranked
     }
 
     #[inline]

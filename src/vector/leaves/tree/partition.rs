@@ -3,25 +3,21 @@
 use super::group::{Group, GroupEntry, page_bytes};
 use crate::error::Result;
 use crate::leaves::bytes::{Reader, corrupted, put_words};
-use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space};
+use crate::rabitq::{RowCodeBits, Space};
 
 /// Encodes the centroids of a partition with at least one group.
 pub fn encode_partition(groups: &[Group], checksum: impl Fn(&[u8]) -> u32) -> Vec<u8> {
     let (mut head, mut pages) = (Vec::new(), Vec::new());
     put_words(&mut head, [groups.len() as u32]);
     for group in groups {
-        let (centroids, page) = (&group.centroids, group.encode());
-        let counts = [
-            centroids.bits.count(),
-            centroids.n_ranked() as u32,
-            group.first_blocks[BLOCK_ROWS],
-        ];
-        put_words(&mut head, counts);
+        let page = group.encode();
+        let entry = group.entry(checksum(&page));
         put_words(
             &mut head,
-            [checksum(&page), centroids.group_biases[0].to_bits()],
+            [entry.bits.count(), entry.n_ranked, entry.n_blocks],
         );
-        head.extend(&centroids.mean_codes);
+        put_words(&mut head, [entry.checksum, entry.bias.to_bits()]);
+        head.extend(&group.centroids.mean_codes);
         pages.extend(page);
     }
     head.extend(pages);

@@ -4,15 +4,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::steps::{Next, assign_step};
-use super::working_files::encode_input;
+use super::workspace::Workspace;
 use crate::boxed;
 use crate::error::Result;
 use crate::lsm::tree_build::{BuildInput, NewPartition, TreeBuild};
-use crate::maintain::vector_index::files::IndexFiles;
+use crate::maintain::vector_index::build::partition_rows;
 use crate::maintain::vector_index::members::{Member, Window, base_reader, count_vectors};
-use crate::maintain::vector_index::whole::build_options;
 use crate::namespace::{Namespace, with_segment_context};
-use crate::vector::leaves::{Round, Tree, TreePlan, encode_partition};
+use crate::vector::leaves::{BuildOptions, Round, Tree, TreePlan, encode_partition};
 use crate::vector::rabitq::BLOCK_ROWS;
 
 /// Tasks that assign the rows of one partition: short ones share a step more evenly.
@@ -20,23 +19,39 @@ const BATCHES_PER_PARTITION: u64 = 3;
 /// Sampled vectors that are read at once.
 const SAMPLE_BATCH_ROWS: usize = 1_024;
 
-/// Plans a tree of the members, and returns its first tasks. The base of the input, if any, must be a tree.
-#[boxed]
-pub(in crate::maintain::vector_index) async fn begin(
+/// The options for `n_vectors` of an input.
+pub(super) fn build_options(
     namespace: &Namespace,
     input: &BuildInput,
+    n_vectors: u32,
+) -> BuildOptions {
+    BuildOptions {
+        metric: input.metric,
+        dims: input.dims,
+        rows: n_vectors,
+        seed: input.claim.0,
+        memory_bytes: namespace.shared.options.vector_index.build_memory(),
+    }
+}
+
+/// Plans a tree of the members, and returns its first tasks. `new_members` lack the vectors that the input's base has.
+#[boxed]
+pub(in crate::maintain::vector_index) async fn begin(
+    workspace: &Workspace<'_>,
+    input: &BuildInput,
     members: &[Arc<Member>],
-    partition_rows: u64,
+    new_members: &[Arc<Member>],
 ) -> Result<Next> {
+    let namespace = workspace.namespace;
+    let partition_rows = partition_rows(namespace, input)?;
     let base = match base_reader(namespace, input) {
         Some(reader) => reader
             .open_leaves()
             .await?
-            .and_then(|leaves| leaves.tree().cloned()),
+            .map(|leaves| Arc::clone(leaves.tree())),
         None => None,
     };
-    let new_members = Member::beyond_base(namespace, input, members).await?;
-    let (n_vectors, n_added) = (count_vectors(members), count_vectors(&new_members));
+    let (n_vectors, n_added) = (count_vectors(members), count_vectors(new_members));
     let count_partitions = |n_rows: u32| u64::from(n_rows).div_ceil(partition_rows).max(1);
     let base_partitions = base
         .as_ref()
@@ -46,7 +61,7 @@ pub(in crate::maintain::vector_index) async fn begin(
         count_partitions(n_added) as usize,
     );
     let n_sampled = TreePlan::sample_rows(options, base.as_deref(), n_partitions);
-    let (rows, vectors) = sample(input, &new_members, n_sampled).await?;
+    let (rows, vectors) = sample(input, new_members, n_sampled).await?;
     let make_plan = move || match base.as_deref().filter(|_| n_added == 0) {
         Some(base) => (TreePlan::without_rows(base), None),
         None => {
@@ -56,13 +71,10 @@ pub(in crate::maintain::vector_index) async fn begin(
         }
     };
     let (plan, parents) = namespace.shared.compute.run_background(make_plan).await?;
-    let (mut files, mut partitions) = (
-        IndexFiles::beside_others(namespace, input.claim),
-        Vec::new(),
-    );
+    let mut partitions = Vec::new();
     if let Some(parents) = parents {
-        let file = files
-            .upload(encode_partition(&parents.groups, crc32c::crc32c))
+        let file = workspace
+            .put(encode_partition(&parents.groups, crc32c::crc32c))
             .await?;
         let ends = parents
             .starts
@@ -83,14 +95,14 @@ pub(in crate::maintain::vector_index) async fn begin(
     }
     let build = TreeBuild {
         claim: input.claim,
-        input: files.upload(encode_input(input)?).await?,
-        plan: files.upload(plan.to_bytes()).await?,
+        input: workspace.put_input(input).await?,
+        plan: workspace.put(plan.to_bytes()).await?,
         round: if n_added == 0 {
             Round::ALL.len() - 1
         } else {
             0
         },
-        batches: batches(&new_members, partition_rows / BATCHES_PER_PARTITION),
+        batches: batches(new_members, partition_rows / BATCHES_PER_PARTITION),
         base_partitions: base_partitions.unwrap_or_default(),
         partitions,
         n_vectors,

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::TryStreamExt;
 
-use super::working_files::{read_groups, read_records};
+use super::workspace::Workspace;
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::lsm::tree_build::{BuildInput, FilledLeaves, Records, TaskOutput};
-use crate::maintain::vector_index::files::IndexFiles;
 use crate::maintain::vector_index::members::{NewNumbers, base_reader, check_claim};
 use crate::namespace::Namespace;
 use crate::segment::Leaves;
@@ -41,15 +40,18 @@ struct Output {
 
 #[boxed]
 pub(super) async fn fill(
-    namespace: &Namespace,
+    workspace: &Workspace<'_>,
     input: &BuildInput,
     plan: Arc<TreePlan>,
     leaves: &FilledLeaves,
     records: &[Records],
 ) -> Result<TaskOutput> {
+    let namespace = workspace.namespace;
     let (groups, base) = match leaves {
         FilledLeaves::Added(file) => (
-            read_groups(namespace, &plan, std::slice::from_ref(file)).await?,
+            workspace
+                .read_groups(&plan, std::slice::from_ref(file))
+                .await?,
             None,
         ),
         FilledLeaves::OfBase(groups) => open_base(namespace, input, Some(groups.clone())).await?,
@@ -67,14 +69,11 @@ pub(super) async fn fill(
         .div_ceil((memory_bytes / PASS_DIVISOR).max(1))
         .max(1);
     let all_leaves: Vec<u32> = (0..(groups.len() * BLOCK_ROWS).max(1) as u32).collect();
-    let (mut files, mut uploaded) = (
-        IndexFiles::beside_others(namespace, input.claim),
-        Vec::new(),
-    );
+    let (mut files, mut uploaded) = (workspace.index_files(), Vec::new());
     let (mut stored, mut bytes) = (Vec::new(), Vec::new());
     for pass in all_leaves.chunks(all_leaves.len().div_ceil(n_passes)) {
         let entries = Entries::new(&plan, pass[0]..pass[0] + pass.len() as u32);
-        let entries = read_entries(namespace, entries, records).await?;
+        let entries = read_entries(workspace, entries, records).await?;
         let mut output = Output {
             entries,
             stored,
@@ -124,10 +123,7 @@ async fn open_base(
         return Ok((Vec::new(), None));
     };
     let index = reader.open().await?;
-    let tree = index
-        .leaves
-        .as_ref()
-        .and_then(|leaves| Some((leaves, leaves.tree()?)));
+    let tree = index.leaves.as_ref().map(|leaves| (leaves, leaves.tree()));
     let tree = tree.filter(|(_, tree)| {
         numbers
             .as_ref()
@@ -151,17 +147,22 @@ async fn open_base(
 }
 
 async fn read_entries(
-    namespace: &Namespace,
+    workspace: &Workspace<'_>,
     mut entries: Entries,
     records: &[Records],
 ) -> Result<Entries> {
-    let mut reads = read_records(namespace, records);
+    let mut reads = workspace.read_records(records);
     while let Some(bytes) = reads.try_next().await? {
         let push = move || {
             entries.push(&bytes);
             entries
         };
-        entries = namespace.shared.compute.run_background(push).await?;
+        entries = workspace
+            .namespace
+            .shared
+            .compute
+            .run_background(push)
+            .await?;
     }
     Ok(entries)
 }

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use super::working_files::{self, read, read_groups, read_plan};
+use super::workspace::Workspace;
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::format::vector_index::TreeRoot;
+use crate::lsm::TreeFiles;
 use crate::lsm::tree_build::{
     BuildInput, FilledLeaves, NewPartition, Records, TaskOutput, TreeBuild, TreeTask, TreeWork,
 };
 use crate::lsm::vector_policy::initial_room;
-use crate::maintain::vector_index::files::{IndexFiles, WrittenIndex};
-use crate::namespace::Namespace;
+use crate::maintain::vector_index::files::WrittenIndex;
 use crate::types::ObjectRef;
 use crate::vector::leaves::{Calibration, Round, StoredLeaf, partition_head};
 use crate::vector::rabitq::BLOCK_ROWS;
@@ -88,7 +88,7 @@ pub(super) fn assign_step(build: TreeBuild) -> Next {
 /// Takes the outputs of the last tasks, in their order. Errors: also `InvalidRequest` if they are those of others.
 #[boxed]
 pub(in crate::maintain::vector_index) async fn advance(
-    namespace: &Namespace,
+    workspace: &Workspace<'_>,
     input: &BuildInput,
     mut build: TreeBuild,
     outputs: Vec<TaskOutput>,
@@ -97,25 +97,25 @@ pub(in crate::maintain::vector_index) async fn advance(
     let used_files = std::mem::take(&mut build.round_files);
     let next = match (outputs.first(), round) {
         (Some(TaskOutput::Assigned { .. }), _) if outputs.len() == build.batches.len() => {
-            partition_step(namespace, input, build, outputs).await
+            partition_step(workspace, input, build, outputs).await
         }
         (Some(TaskOutput::Trained(_)), Round::Seed | Round::Refine)
             if outputs.len() == build.partitions.len() =>
         {
-            next_round(namespace, build, outputs).await
+            next_round(workspace, build, outputs).await
         }
-        (Some(TaskOutput::Filled { .. }), Round::Fill) => finish(namespace, input, build, outputs)
+        (Some(TaskOutput::Filled { .. }), Round::Fill) => finish(workspace, input, build, outputs)
             .await
             .map(Next::Done),
         _ => Err(unfit_error()),
     }?;
-    working_files::delete(namespace, used_files).await;
+    workspace.delete(used_files).await;
     Ok(next)
 }
 
 /// Hands each partition its records.
 async fn partition_step(
-    namespace: &Namespace,
+    workspace: &Workspace<'_>,
     input: &BuildInput,
     mut build: TreeBuild,
     outputs: Vec<TaskOutput>,
@@ -157,7 +157,7 @@ async fn partition_step(
         ));
     }
     if input.base.is_none() {
-        calibrate(namespace, input, &mut build, calibrations).await?;
+        calibrate(workspace, input, &mut build, calibrations).await?;
     }
     let of_base = build
         .base_partitions
@@ -177,29 +177,29 @@ async fn partition_step(
 
 /// Replaces the plan by one with the spills and the patience that suit the pilots.
 async fn calibrate(
-    namespace: &Namespace,
+    workspace: &Workspace<'_>,
     input: &BuildInput,
     build: &mut TreeBuild,
     shares: Vec<ObjectRef>,
 ) -> Result<()> {
-    let plan = read_plan(namespace, input, &build.plan).await?;
+    let plan = workspace.read_plan(input, &build.plan).await?;
     let mut calibration = Calibration::new(&plan);
     for file in shares {
-        calibration = read(namespace, &file, move |bytes| {
-            calibration.add(bytes).map(|()| calibration)
-        })
-        .await?;
+        calibration = workspace
+            .read(&file, move |bytes| {
+                calibration.add(bytes).map(|()| calibration)
+            })
+            .await?;
         build.round_files.push(file.path);
     }
-    let groups = read_groups(namespace, &plan, &centroid_files(build)).await?;
-    let plan = namespace
+    let groups = workspace.read_groups(&plan, &centroid_files(build)).await?;
+    let plan = workspace
+        .namespace
         .shared
         .compute
         .run_background(move || calibration.finish(&plan, groups))
-        .await??;
-    let file = IndexFiles::beside_others(namespace, build.claim)
-        .upload(plan.to_bytes())
         .await?;
+    let file = workspace.put(plan.to_bytes()).await?;
     build
         .round_files
         .push(std::mem::replace(&mut build.plan, file).path);
@@ -208,7 +208,7 @@ async fn calibrate(
 
 /// Takes the trained centroids.
 async fn next_round(
-    namespace: &Namespace,
+    workspace: &Workspace<'_>,
     mut build: TreeBuild,
     outputs: Vec<TaskOutput>,
 ) -> Result<Next> {
@@ -233,11 +233,9 @@ async fn next_round(
                 .map(whole_file),
         );
     } else {
-        working_files::delete(
-            namespace,
-            old_files.into_iter().map(|file| file.path).collect(),
-        )
-        .await;
+        workspace
+            .delete(old_files.into_iter().map(|file| file.path).collect())
+            .await;
     }
     build.partitions = partitions;
     build.round = if is_last {
@@ -250,7 +248,7 @@ async fn next_round(
 
 /// Uploads the root.
 async fn finish(
-    namespace: &Namespace,
+    workspace: &Workspace<'_>,
     input: &BuildInput,
     build: TreeBuild,
     outputs: Vec<TaskOutput>,
@@ -258,7 +256,7 @@ async fn finish(
     if outputs.len() != build.base_partitions.len() + build.partitions.len() + 1 {
         return Err(unfit_error());
     }
-    let plan = read_plan(namespace, input, &build.plan).await?;
+    let plan = workspace.read_plan(input, &build.plan).await?;
     let (mut all_leaves, mut all_pages, mut heads, mut outliers) =
         (Vec::new(), Vec::new(), Vec::new(), StoredLeaf::default());
     for output in outputs {
@@ -273,10 +271,11 @@ async fn finish(
         if let Some(file) = pages {
             let plan = Arc::clone(&plan);
             heads.push(
-                read(namespace, &file, move |bytes| {
-                    Ok(partition_head(plan.space(), bytes)?.to_vec())
-                })
-                .await?,
+                workspace
+                    .read(&file, move |bytes| {
+                        Ok(partition_head(plan.space(), bytes)?.to_vec())
+                    })
+                    .await?,
             );
             all_pages.push(file);
         } else {
@@ -286,20 +285,24 @@ async fn finish(
         all_leaves.extend(leaves);
     }
     let root = TreeRoot::seal(&plan.encode_root(build.n_vectors, &heads, outliers)?);
-    let directory = IndexFiles::beside_others(namespace, build.claim)
-        .upload(root)
-        .await?;
+    let directory = workspace.index_files().upload(root).await?;
     let working_files = centroid_files(&build)
         .into_iter()
         .chain([build.input, build.plan]);
-    working_files::delete(namespace, working_files.map(|file| file.path).collect()).await;
+    workspace
+        .delete(working_files.map(|file| file.path).collect())
+        .await;
     let n_added = u64::from(build.n_added);
+    let room = match &input.base {
+        Some(base) => base.room().saturating_sub(n_added),
+        None => initial_room(n_added),
+    };
     Ok(WrittenIndex {
         directory,
         leaves: all_leaves,
-        pages: all_pages,
-        room: input.base.as_ref().map_or(initial_room(n_added), |base| {
-            base.room().saturating_sub(n_added)
+        tree: Some(TreeFiles {
+            pages: all_pages,
+            room,
         }),
         n_appended: input.base.as_ref().map(|_| n_added),
     })

@@ -1,4 +1,4 @@
-//! Calibration: the stop rule is replayed for each pilot, from the ranks of the leaves that hold its neighbours.
+//! The stop rule is replayed for each pilot, from the ranks of the leaves that hold its neighbours.
 
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::leaves::stop::{self, CALIBRATED_K, CALIBRATED_MISS_RATES, Patience};

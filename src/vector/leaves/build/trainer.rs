@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::clustering::{Clustering, Means, Sums, train_children};
 use super::plan::{Round, TreePlan};
 use crate::clustering::rng::SplitMix64;
 use crate::kernel::distance_squared;
-use crate::leaves::build::clustering::{Clustering, Means, Sums, train_children};
 use crate::leaves::tree::Group;
 use crate::rabitq::{RowCodeBits, decode_point};
 
@@ -34,9 +34,7 @@ impl Trainer {
     /// Starts on the partition that consists of `leaves` of these groups.
     pub fn new(plan: Arc<TreePlan>, round: Round, groups: &[Group], leaves: Range<usize>) -> Self {
         let dims = plan.space.padded_dims();
-        let points = groups
-            .iter()
-            .flat_map(|group| group.centroids.points_followed_by(&[]));
+        let points = groups.iter().flat_map(|group| group.centroids.points());
         let points: Vec<f32> = points
             .skip(leaves.start * dims)
             .take(leaves.len() * dims)
@@ -80,14 +78,12 @@ impl Trainer {
                     seed_children(plan, parent, &codes, &mut means);
                 }
             }
-            Rows::Summed(sums) => {
-                sums.append_means(&self.points, 0, plan.min_leaf_rows(), &mut means)
-            }
+            Rows::Summed(sums) => sums.append_means(&self.points, plan.min_leaf_rows(), &mut means),
         }
         drop(self.points);
         match means.is_empty() {
             true => Vec::new(),
-            false => plan.groups(&Clustering::new(means, dims, None)),
+            false => plan.groups(&Clustering::new(means, dims)),
         }
     }
 }

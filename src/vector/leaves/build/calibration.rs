@@ -2,18 +2,14 @@
 
 use std::sync::Arc;
 
+use super::assign::Assignment;
+use super::pilots::PilotNeighbours;
 use super::plan::TreePlan;
+use super::replays::{Replays, SPILLS_PER_ROW, cheapest};
 use crate::error::Result;
-use crate::leaves::build::assign::Assignment;
-use crate::leaves::build::calibrate::{Replays, SPILLS_PER_ROW, cheapest};
-use crate::leaves::build::pilots::PilotNeighbours;
-use crate::leaves::build::spills::leading_within;
 use crate::leaves::bytes::{Reader, corrupted, put_words};
-use crate::leaves::index::LeafIndex;
 use crate::leaves::probes::Probes;
-use crate::leaves::tree::{
-    Group, PilotChoices, StoredLeaf, Tree, encode_partition, partition_head,
-};
+use crate::leaves::tree::{Group, PilotChoices, StoredLeaf, Tree};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, scaled_to};
 
 /// The leaves that are ranked for a pilot. A neighbour beyond them counts as never found.
@@ -93,10 +89,9 @@ impl Calibration {
     }
 
     /// Replays the searches of the pilots among all `groups`, and returns the plan with the spills that make them cheapest.
-    ///
-    /// Errors: `Corrupted` if there is no group.
-    pub fn finish(self, plan: &TreePlan, groups: Vec<Group>) -> Result<TreePlan> {
-        let index = LeafIndex::Tree(Arc::new(without_rows(plan, groups)?));
+    pub fn finish(self, plan: &TreePlan, groups: Vec<Group>) -> TreePlan {
+        let fields = plan.root_fields(plan.n_rows, StoredLeaf::default());
+        let index = Arc::new(Tree::of_groups(fields, groups));
         let n_ranked = index.leaves().min(MAX_RANKED_LEAVES);
         let max_costs = SPILLS_PER_ROW.map(|spills| {
             leading_within(&self.offers_by_cost, spills * plan.n_rows as usize) as u16
@@ -107,7 +102,7 @@ impl Calibration {
             let query = CodeQuery::new(&plan.space, &scaled_to(plan.query_norm, vector));
             // The outliers are probed first.
             rank_of[..index.leaves() - 1].fill(u32::MAX);
-            for (probe, rank) in Probes::new(index.clone(), &query)
+            for (probe, rank) in Probes::new(Arc::clone(&index), &query)
                 .first(&query, n_ranked)
                 .iter()
                 .zip(0..)
@@ -127,7 +122,9 @@ impl Calibration {
         }
         let blocks_per_leaf = |spills: usize| {
             let n_entries = (1 + spills) as f32 * plan.n_rows as f32;
-            (n_entries / (BLOCK_ROWS * index.leaves()) as f32).max(1.0)
+            // The last block of a leaf is rounded to the nearest if spills can be left out, and otherwise up.
+            let padding = if spills == 0 { 0.5 } else { 0.0 };
+            (n_entries / (BLOCK_ROWS * index.n_ranked().max(1)) as f32 + padding).max(1.0)
         };
         let choices = (first_ranks.iter().zip(SPILLS_PER_ROW).zip(max_costs)).map(
             |((ranks, spills), max_cost)| {
@@ -139,26 +136,22 @@ impl Calibration {
             },
         );
         let (max_spill_cost, patience) = cheapest(choices);
-        Ok(TreePlan {
+        TreePlan {
             tuning: PilotChoices {
                 patience,
                 max_spill_cost,
             },
             ..plan.clone()
-        })
+        }
     }
 }
 
-/// A tree of centroids with empty leaves, and all its pages.
-fn without_rows(plan: &TreePlan, groups: Vec<Group>) -> Result<Tree> {
-    let bytes = encode_partition(&groups, |_| 0);
-    drop(groups);
-    let head = partition_head(&plan.space, &bytes)?.to_vec();
-    let root = plan.encode_root(plan.n_rows, &[head], StoredLeaf::default())?;
-    let tree = Tree::from_bytes(plan.space.metric(), plan.space.dims(), &root)?;
-    for group in 0..tree.groups() {
-        let range = tree.locate(group).range;
-        tree.load(group, &bytes[range.start as usize..range.end as usize])?;
-    }
-    Ok(tree)
+/// The number of leading counts whose sum is at most `max_sum`.
+fn leading_within(counts: &[usize], max_sum: usize) -> usize {
+    let mut sum = 0;
+    let fits = |count: &&usize| {
+        sum += **count;
+        sum <= max_sum
+    };
+    counts.iter().take_while(fits).count()
 }

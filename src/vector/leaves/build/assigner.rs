@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
+use super::assign::{Assignment, candidate_stage};
+use super::bias::spreads;
 use super::calibration::Calibration;
+use super::clustering::SPREAD_BIAS;
 use super::entries::{PRIMARY_COST, put_record};
 use super::plan::{Round, TreePlan};
-use crate::leaves::build::assign::{Assignment, candidate_stage};
-use crate::leaves::build::bias::spreads;
-use crate::leaves::build::clustering::SPREAD_BIAS;
-use crate::leaves::build::model::{nearest_stage, place};
 use crate::leaves::bytes::put_words;
 use crate::leaves::centroids::Centroids;
 use crate::leaves::ranking::{Groups, Probe, Ranking, Stage};
@@ -21,6 +20,9 @@ use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, ScanEncoder, decode_poin
 /// Rows that are processed together. Few at first, when every row is still a neighbour of every pilot.
 const MIN_BATCH_ROWS: usize = 128;
 const MAX_BATCH_ROWS: usize = 1_024;
+/// In training, the groups that are scanned for a row, in square roots of their number, and the leaves that are then scored.
+const TRAINING_GROUPS_PER_ROOT: usize = 2;
+const TRAINING_SCORED_LEAVES: usize = 12;
 
 /// A pass over some of the rows.
 #[derive(Debug)]
@@ -77,7 +79,7 @@ impl Assigner {
         if self.round != Round::Fill {
             for (row, vector) in rows.iter().zip(vectors.chunks_exact(dims)) {
                 if self.plan.takes(self.round, *row) {
-                    self.train(place(&self.plan.space, vector));
+                    self.train(self.plan.space.place_all(vector));
                 }
             }
             return;
@@ -87,7 +89,7 @@ impl Assigner {
                 .n_pushed
                 .clamp(MIN_BATCH_ROWS, MAX_BATCH_ROWS)
                 .min(rows.len());
-            let placed = place(&self.plan.space, &vectors[..n_rows * dims]);
+            let placed = self.plan.space.place_all(&vectors[..n_rows * dims]);
             let points = rows
                 .iter()
                 .zip(placed.chunks_exact(self.plan.space.padded_dims()));
@@ -134,10 +136,12 @@ impl Assigner {
         if self.plan.is_outlier(&placed) {
             return;
         }
-        let leaf = self
-            .centroids
-            .rank(&placed, nearest_stage(self.centroids.groups.len()))[0]
-            .leaf;
+        let stage = Stage {
+            n_groups: TRAINING_GROUPS_PER_ROOT * self.centroids.groups.len().isqrt(),
+            n_scored: TRAINING_SCORED_LEAVES,
+            n_ranked: 1,
+        };
+        let leaf = self.centroids.rank(&placed, stage)[0].leaf;
         let mut centroid = vec![0.0; placed.len()];
         self.centroids.decode(leaf, &mut centroid);
         if let Some(records) = self.begin_record(leaf) {
@@ -201,7 +205,7 @@ impl RowCentroids {
     fn add(&mut self, plan: &TreePlan, stored: &Centroids) {
         let spreads = spreads(&plan.space, plan.query_norm, stored).into_iter();
         let biases = spreads.map(|spread| SPREAD_BIAS * spread).collect();
-        let group = stored.extended(&mut stored.points_followed_by(&[]), biases);
+        let group = stored.with_biases(biases);
         self.mean_codes.extend(&group.mean_codes);
         self.group_biases.extend(&group.group_biases);
         self.means.push(group.group_mean(0));
@@ -210,7 +214,7 @@ impl RowCentroids {
 
     fn rank(&self, placed: &[f32], stage: Stage) -> Vec<Probe> {
         let (query, mut probes) = (CodeQuery::placed_at(placed.to_vec()), Vec::new());
-        Ranking::of_means(&self.mean_codes, &self.group_biases, &query).advance(
+        Ranking::new(&self.mean_codes, &self.group_biases, &query).advance(
             self,
             &query,
             stage,

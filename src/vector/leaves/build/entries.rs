@@ -4,14 +4,21 @@
 
 use std::ops::Range;
 
+use super::assign::MAX_SPILLS;
+use super::options::BuildOptions;
 use super::plan::TreePlan;
+use crate::kernel::codes::DIMS_STEP;
 use crate::leaves::block::{block_bytes, copy_entry, empty_blocks, entries, put_entry};
-use crate::leaves::build::spills::LastBlock;
 use crate::rabitq::{BLOCK_ROWS, scan_code_bytes};
 
 /// The cost in the record for a row's nearest leaf. That of a spill is its own plus one.
 pub(super) const PRIMARY_COST: u16 = 0;
 const CODE_OFFSET: usize = 10;
+
+/// The size of a record.
+fn record_bytes(padded_dims: usize) -> usize {
+    CODE_OFFSET + scan_code_bytes(padded_dims)
+}
 
 /// Appends the fields between the leaf and the code.
 pub(super) fn put_record(records: &mut Vec<u8>, row: u32, cost: u16) {
@@ -33,7 +40,8 @@ struct Entry {
 pub struct Entries {
     dims: usize,
     max_spill_cost: u16,
-    last_block: LastBlock,
+    /// Whether further offers take the room in the last block of a leaf. In an append, the entries of the base share that block.
+    fills_last_block: bool,
     leaves: Range<u32>,
     /// For each leaf, its entries and their codes.
     offers: Vec<(Vec<Entry>, Vec<u8>)>,
@@ -41,17 +49,19 @@ pub struct Entries {
 }
 
 impl Entries {
+    /// The most bytes of records for all leaves of a build. The earlier rounds write fewer.
+    pub fn max_record_bytes(options: BuildOptions) -> u64 {
+        let padded_dims = options.dims.next_multiple_of(DIMS_STEP);
+        u64::from(options.rows) * ((1 + MAX_SPILLS) * record_bytes(padded_dims)) as u64
+    }
+
     /// Starts on some leaves, numbered within their partition. A plan without a base must be calibrated.
     pub fn new(plan: &TreePlan, leaves: Range<u32>) -> Self {
         let dims = plan.space.padded_dims();
         Self {
             dims,
             max_spill_cost: plan.tuning.max_spill_cost,
-            last_block: if plan.has_base() {
-                LastBlock::Partial
-            } else {
-                LastBlock::Filled
-            },
+            fills_last_block: !plan.has_base(),
             offers: vec![(Vec::new(), Vec::new()); leaves.len()],
             leaves,
             empty_block: empty_blocks(1, dims),
@@ -60,7 +70,7 @@ impl Entries {
 
     /// Takes whole records of the partition, and keeps those for its leaves.
     pub fn push(&mut self, records: &[u8]) {
-        for record in records.chunks_exact(CODE_OFFSET + scan_code_bytes(self.dims)) {
+        for record in records.chunks_exact(record_bytes(self.dims)) {
             let [leaf, row] = [0, 1].map(|word| u32::from_le_bytes(record.as_chunks().0[word]));
             if self.leaves.contains(&leaf) {
                 let (entries, codes) = &mut self.offers[(leaf - self.leaves.start) as usize];
@@ -91,7 +101,12 @@ impl Entries {
         offers.sort_unstable();
         let n_primaries = offers.partition_point(|entry| entry.cost == PRIMARY_COST);
         let n_accepted = offers.partition_point(|entry| entry.cost <= self.max_spill_cost);
-        offers.truncate(self.last_block.entries(n_primaries, n_accepted));
+        if self.fills_last_block {
+            let n_blocks = (n_accepted + BLOCK_ROWS / 2) / BLOCK_ROWS;
+            offers.truncate(BLOCK_ROWS * n_blocks.max(n_primaries.div_ceil(BLOCK_ROWS)));
+        } else {
+            offers.truncate(n_accepted);
+        }
         let (size, code_bytes, mut n_entries) =
             (block_bytes(self.dims), scan_code_bytes(self.dims), 0);
         let mut next_entry = |bytes: &mut Vec<u8>| {
