@@ -7,7 +7,6 @@
 mod clustering;
 mod distance;
 pub mod executor;
-mod flat;
 pub mod ivf;
 pub mod kernel;
 pub mod leaves;
@@ -19,7 +18,6 @@ mod topk;
 use elacsym_types::{error, types};
 
 pub use distance::PreparedQuery;
-pub use flat::{FlatCandidate, FlatCodes, FlatQuery};
 pub use topk::{Distance, TopK};
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use crate::lsm::Chunk;
 use crate::rows;
 use crate::text::{Analyzer, has_other_spelling};
 use crate::types::{Analysis, AttrId, DistanceMetric};
-use crate::vector::FlatCodes;
+use crate::vector::leaves::MemoryList;
 
 /// Chunks with fewer rows or dimensions are scanned about as fast without codes.
 pub(crate) const CODED_ROWS_MIN: usize = 128;
@@ -52,7 +52,7 @@ pub(crate) fn encode_vectors(chunk: &Chunk, attr: AttrId, metric: DistanceMetric
         return;
     };
     let null_rows = rows::vector_nulls(chunk.rows(), attr);
-    let codes = FlatCodes::new(metric, vectors.dims(), vectors.len(), |row, vector| {
+    let codes = MemoryList::new(metric, vectors.dims(), vectors.len(), |row, vector| {
         vectors.read(row, vector);
         null_rows.is_none_or(|nulls| nulls.is_valid(row))
     });

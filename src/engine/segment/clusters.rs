@@ -77,14 +77,13 @@ impl SegmentReader {
         format!("{}#{}", self.path(), attr.0).into()
     }
 
-    /// Fetches the codes of some clusters, in the order given; the row codes are empty unless `with_row_codes`.
+    /// Fetches the codes of some clusters, in the order given.
     ///
     /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn cluster_codes(
         &self,
         clusters: &VectorClusters,
         cluster_numbers: &[usize],
-        with_row_codes: bool,
     ) -> Result<Vec<ClusterCodes>> {
         let scan = cluster_numbers
             .iter()
@@ -92,15 +91,23 @@ impl SegmentReader {
         let rows = cluster_numbers
             .iter()
             .map(|cluster| clusters.row_codes(*cluster));
-        let ranges: Vec<_> = scan.chain(rows.filter(|_| with_row_codes)).collect();
+        let ranges: Vec<_> = scan.chain(rows).collect();
         let mut scan = self.codes(clusters, &ranges).await?;
         let rows = scan.split_off(cluster_numbers.len());
-        let codes = scan
-            .into_iter()
-            .zip(rows.into_iter().chain(std::iter::repeat(Bytes::new())));
+        let codes = scan.into_iter().zip(rows);
         Ok(codes
             .map(|(scan, rows)| ClusterCodes { scan, rows })
             .collect())
+    }
+
+    /// Fetches the scan codes of consecutive clusters, in their order. Errors: as `footer`, and from the cache. Cancel safe.
+    pub async fn scan_codes(
+        &self,
+        clusters: &VectorClusters,
+        cluster_numbers: Range<usize>,
+    ) -> Result<Vec<Bytes>> {
+        let ranges = cluster_numbers.map(|cluster| clusters.scan_codes(cluster));
+        self.codes(clusters, &Vec::from_iter(ranges)).await
     }
 
     /// Fetches the row codes of some clusters, in the order given. Errors: as `footer`, and from the cache. Cancel safe.

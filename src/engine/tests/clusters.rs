@@ -375,16 +375,13 @@ async fn search_of_a_multi_cluster_segment_meets_the_recall_target() {
 
     // A batched read of clusters loses no rows. Recall alone would hardly detect that.
     let all: Vec<usize> = (0..n_clusters).collect();
-    let codes = reader
-        .cluster_codes(&clusters, &all, true)
-        .await
-        .expect("codes");
+    let codes = reader.cluster_codes(&clusters, &all).await.expect("codes");
     let rows = codes
         .iter()
         .map(|codes| codes.rows.len() / clusters.clusters.row_bytes());
     assert_eq!(rows.sum::<usize>(), ROWS as usize);
     for (cluster, together) in all.iter().zip(&codes) {
-        let alone = reader.cluster_codes(&clusters, &[*cluster], true).await;
+        let alone = reader.cluster_codes(&clusters, &[*cluster]).await;
         let alone = alone.expect("codes").remove(0);
         assert_eq!((&alone.scan, &alone.rows), (&together.scan, &together.rows));
     }

@@ -187,7 +187,7 @@ async fn codes_of_a_load_are_resident_if_they_fit_until_an_index_or_a_merge_supe
             let clusters = reader.clusters(attribute, DistanceMetric::EuclideanSquared);
             let clusters = clusters.await.expect("readable").expect("an index");
             let numbers = Vec::from_iter(0..clusters.clusters.len());
-            let stored = reader.cluster_codes(&clusters, &numbers, true).await;
+            let stored = reader.cluster_codes(&clusters, &numbers).await;
             let resident = reader.resident_codes(attribute);
             for (number, stored) in stored.expect("readable").iter().enumerate() {
                 let codes = resident.of(&clusters, number).expect("resident");

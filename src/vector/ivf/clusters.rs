@@ -325,6 +325,11 @@ impl Clusters {
         scaled_to(max_norm, vector)
     }
 
+    /// The norm that [`Self::query`] scales to for this index alone; 0 for no scaling.
+    pub fn query_norm(&self) -> f32 {
+        self.max_row_norm
+    }
+
     /// Approximate memory usage in bytes, mostly centroids and their codes.
     pub fn memory_bytes(&self) -> usize {
         self.centroids.len() * 11 / 2 + self.len() * 96 + size_of_val(&*self.clusters_by_slot)
@@ -341,7 +346,7 @@ impl Clusters {
     }
 
     #[inline]
-    pub(super) fn centroid(&self, cluster: usize) -> &[f32] {
+    pub(crate) fn centroid(&self, cluster: usize) -> &[f32] {
         &self.centroids[cluster * self.dims..(cluster + 1) * self.dims]
     }
 
@@ -419,7 +424,7 @@ pub struct ClusterBytes<'a> {
     pub rows: &'a [u8],
     /// Scan blocks.
     pub scan: &'a [u8],
-    /// Row codes, one per slot. Without any, the scan codes alone select the candidates, which are then many more.
+    /// Row codes, one per slot.
     pub codes: &'a [u8],
 }
 

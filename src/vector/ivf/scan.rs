@@ -6,18 +6,13 @@
 use super::choose::ClusterProbe;
 use super::clusters::{ClusterBytes, Clusters};
 use super::shortlist::Shortlist;
-use crate::kernel::{distance_squared, ones, prefetch};
-use crate::rabitq::{
-    BLOCK_ROWS, CodeQuery, Correction, Estimate, ROUNDING, scan_bytes, scan_error,
-};
+use crate::kernel::{ones, prefetch};
+use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, scan_bytes};
 
 /// Rows refined per batch.
 const BATCH_ROWS: usize = 16;
 /// Sampling interval for rows that the filter rejects. Their count among the nearest determines how far to search.
 const REJECTED_SAMPLE_INTERVAL: usize = 8;
-/// The share of the error bound that holds for candidates from scan codes alone, each of which is a request to a remote store. On text
-/// embeddings it halves their number, and loses 0.5 to 1.3 % of the nearest rows at the default miss rate.
-const UNREFINED_DEVIATIONS_SHARE: f32 = 0.78;
 
 /// The results of all scans of a search.
 #[derive(Debug)]
@@ -67,7 +62,7 @@ pub(super) struct Scan<'a> {
     row_bytes: usize,
     results: &'a mut Results,
     queue: Vec<QueuedRow<'a>>,
-    /// Written by the kernel, and read only without row codes, which give better ones.
+    /// Written by the kernel and never read, since row codes give better estimates.
     estimates: [f32; BLOCK_ROWS],
 }
 
@@ -102,11 +97,7 @@ impl<'a> Scan<'a> {
         next_scan_codes: Option<&[u8]>,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
-        let cluster = probe.cluster as usize;
-        let (n_rows, query) = (clusters.slots(cluster).len(), self.query);
-        let correction = query.correction(probe.centroid_distance, |other| {
-            distance_squared(other.placed(), clusters.centroid(cluster))
-        });
+        let n_rows = clusters.slots(probe.cluster as usize).len();
         let block_bytes = scan_bytes(BLOCK_ROWS, self.query.placed().len());
         let blocks = bytes.scan.chunks_exact(block_bytes);
         let mut next_blocks = blocks.clone().skip(1).chain(next_scan_codes);
@@ -126,10 +117,6 @@ impl<'a> Scan<'a> {
                         | u64::from(row.is_some_and(|row| test(u32::from_le_bytes(*row)))) << bit
                 }),
             };
-            if bytes.codes.is_empty() {
-                self.push_unrefined((probe, correction), bytes, (block, first_slot), matches);
-                continue;
-            }
             let n_queued = self.queue.len();
             for bit in ones(matches) {
                 self.enqueue(probe, bytes, first_slot + bit, 0);
@@ -150,37 +137,6 @@ impl<'a> Scan<'a> {
                 }
             }
             self.advance(n_queued);
-        }
-    }
-
-    /// Adds the `matches` of the block that was just scanned by the estimates of their scan codes.
-    #[cold]
-    fn push_unrefined(
-        &mut self,
-        (probe, correction): (&ClusterProbe, Option<Correction<'_>>),
-        bytes: &ClusterBytes<'_>,
-        (block, first_slot): (&[u8], usize),
-        matches: u64,
-    ) {
-        let mut error_scale = self.query.error_scale(probe.centroid_distance);
-        if let Some(correction) = correction.filter(|_| matches != 0) {
-            correction.apply(block, &mut self.estimates);
-            error_scale = correction.error_scale;
-        }
-        let deviations = UNREFINED_DEVIATIONS_SHARE * self.query.deviations();
-        for bit in ones(matches) {
-            let Some(row) = bytes.rows.as_chunks().0.get(first_slot + bit) else {
-                continue;
-            };
-            let estimate = Estimate {
-                distance: self.estimates[bit] + probe.centroid_distance,
-                deviation: error_scale * scan_error(block, bit),
-                rounding: 2.0 * ROUNDING * probe.centroid_distance,
-            };
-            let row = (self.index, u32::from_le_bytes(*row));
-            self.results
-                .shortlist
-                .push(estimate, deviations, row, probe.far_depth());
         }
     }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::choose::{ClusterProbe, Ranking};
 use super::clusters::{ClusterBytes, Clusters, RowSlot};
-use super::reach::DEFAULT_MISS_RATE;
 use super::scan::{Results, Scan};
 use super::shortlist::ShortlistEntry;
 use crate::kernel;
@@ -27,7 +26,7 @@ pub struct SearchTarget {
     pub query: Arc<CodeQuery>,
     /// Number of live rows that match the filter, if there is one.
     pub matching: usize,
-    /// The target miss rate, [`DEFAULT_MISS_RATE`] by default: the only trade-off between speed and accuracy. It holds approximately on
+    /// The target miss rate, [`DEFAULT_MISS_RATE`](super::DEFAULT_MISS_RATE) by default: the only trade-off between speed and accuracy. It holds approximately on
     /// average, not per query.
     pub missed: f64,
 }
@@ -101,9 +100,6 @@ pub struct Search {
 /// The probes of a round that go in order of distance: this many, or one in so many if that is more. They set the threshold.
 const NEAREST_PROBES_MIN: usize = 64;
 const NEAREST_PROBES_DIVISOR: usize = 16;
-
-/// Below the default miss rate, the candidates of a search without row codes grow up to this factor.
-const COARSE_GROWTH_MAX: f64 = 16.0;
 
 /// A search probes this many times the clusters up to the last far one that has yielded one of the nearest rows.
 const FAR_DEPTH_FACTOR: usize = 3;
@@ -218,17 +214,6 @@ impl Search {
             });
         }
         (!probes.is_empty()).then_some(probes)
-    }
-
-    /// Selects every cluster of an index, nearest first, before the first round. They are to be scanned without row codes.
-    pub fn all_clusters(&mut self, index: u32) -> Vec<ClusterProbe> {
-        let progress = &mut self.indexes[index as usize];
-        progress.is_probing_done = true;
-        let target = &progress.target;
-        let growth = (DEFAULT_MISS_RATE / target.missed).clamp(1.0, COARSE_GROWTH_MAX);
-        self.results.shortlist.widen(growth);
-        let n_clusters = target.clusters.len();
-        (progress.ranking).nearest_remaining(&target.query, &target.clusters, index, n_clusters)
     }
 
     /// Estimates the number of clusters to probe in an index from the results so far.

@@ -3,10 +3,6 @@
 use crate::clustering::cutoff::{Cutoff, SortKey};
 use crate::rabitq::Estimate;
 
-/// The rows to keep by their scan codes alone: so many for each row requested, and so many more.
-const COARSE_ROWS_PER_RESULT: usize = 8;
-const COARSE_EXTRA_ROWS: usize = 1_024;
-
 /// Rows that may be among the k nearest, judging by their codes.
 ///
 /// A code yields a distance estimate and an error bound. The k best estimates set a threshold, and every row whose lower bound
@@ -42,12 +38,6 @@ impl Shortlist {
             // Without a cap, all near-duplicates would be reranked.
             max_rows: 4 * k + 216,
         }
-    }
-
-    /// Makes room for the estimates of scan codes, of which many more are within their error of the nearest.
-    pub(super) fn widen(&mut self, growth: f64) {
-        let n_rows = growth * (COARSE_ROWS_PER_RESULT * self.k() + COARSE_EXTRA_ROWS) as f64;
-        self.max_rows = self.max_rows.max(n_rows as usize);
     }
 
     /// The number of neighbours requested.

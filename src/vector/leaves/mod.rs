@@ -23,8 +23,8 @@ mod tree;
 
 pub use build::{Assigner, BuildOptions, Calibration, Entries, Parents, Round, Trainer, TreePlan};
 pub use search::{
-    BlockSearch, Cutoffs, HitFinder, HitQuery, JointSearch, LeafData, Step, append_blocks,
-    listed_block_bytes,
+    BlockSearch, Cutoffs, HitFinder, HitQuery, JointSearch, LeafData, ListCandidate, ListedBlock,
+    MemoryList, MemoryListQuery, Step, append_blocks, listed_block_bytes,
 };
 pub use tree::{
     Group, PageLocation, StoredLeaf, Tree, decode_partition, encode_partition, partition_head,

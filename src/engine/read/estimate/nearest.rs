@@ -9,9 +9,7 @@ use crate::read::bind::BoundSubquery;
 use crate::read::scan::filter::is_sparse;
 use crate::read::vector::inputs::NearestQuery;
 use crate::read::vector::plan::{AccessPath, SegmentAccess, SegmentMatches, TenantCoverage};
-use crate::read::vector::strategy::{
-    CodesPlace, SCAN_CANDIDATES_PER_RESULT, SearchSizes, SegmentSearch, Strategy,
-};
+use crate::read::vector::strategy::{CodesPlace, SearchSizes, SegmentSearch, Strategy};
 use crate::segment::VECTOR_WINDOW_BYTES;
 use crate::types::{AttrId, NamespaceSchema};
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork, cluster_count};
@@ -189,7 +187,7 @@ impl SegmentModel<'_> {
             Strategy::ExactScan => return n_matches,
             Strategy::ScanCodes => n_clusters,
             Strategy::CodesByRow => n_matches.min(n_clusters),
-            Strategy::ProbeClusters | Strategy::ProbeScanCodes => sizes.n_probes as f64,
+            Strategy::ProbeClusters => sizes.n_probes as f64,
         };
         work.clusters = n_probed as u64;
         work.codes = match strategy {
@@ -212,9 +210,6 @@ impl SegmentModel<'_> {
         }
         match strategy {
             Strategy::ScanCodes => self.candidates_by_scan_codes(search),
-            Strategy::ProbeScanCodes => self
-                .candidates_by_scan_codes(search)
-                .min(SCAN_CANDIDATES_PER_RESULT as f64 * k),
             _ => (RERANK_FACTOR * k * share).min(n_matches),
         }
     }

@@ -313,10 +313,8 @@ async fn describe_access(
         Some(index) => match Strategy::choose(&index, search) {
             Strategy::ExactScan => "so few rows that their vectors are compared".to_owned(),
             Strategy::CodesByRow => "so few rows that the code of each is looked up".to_owned(),
-            Strategy::ScanCodes => {
-                "so few rows that all short codes are scanned for them".to_owned()
-            }
-            Strategy::ProbeClusters | Strategy::ProbeScanCodes => format!(
+            Strategy::ScanCodes => "all short codes are scanned".to_owned(),
+            Strategy::ProbeClusters => format!(
                 "{} of {} clusters are probed if all rows match",
                 (index.clusters).clusters_near(nearest.k as f64, part.miss_rate(nearest.attribute)),
                 index.clusters.len()

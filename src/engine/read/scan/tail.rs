@@ -18,7 +18,8 @@ use crate::read::source::{RowAddress, Source};
 use crate::rows::{self, VectorColumn};
 use crate::types::{AttrId, DistanceMetric, DocId, limits};
 use crate::vector::ivf::SearchWork;
-use crate::vector::{FlatCandidate, FlatCodes, FlatQuery, PreparedQuery, TopK, kernel};
+use crate::vector::leaves::{ListCandidate, MemoryList, MemoryListQuery};
+use crate::vector::{PreparedQuery, TopK, kernel};
 
 /// Rows whose vectors are converted together, sized to stay in the CPU cache.
 const BLOCK_ROWS: usize = 256;
@@ -56,7 +57,7 @@ pub(in crate::read) async fn scan(
     // Codes do not make a filter cheaper.
     let cheap_attribute = coded_attribute.filter(|_| query.is_cheap_per_row());
     let chunk_ranges = split_by_cost(&source.tail, source.context.compute.n_threads(), |chunk| {
-        if cheap_attribute.is_some_and(|attribute| chunk.codes::<FlatCodes>(attribute).is_some()) {
+        if cheap_attribute.is_some_and(|attribute| chunk.codes::<MemoryList>(attribute).is_some()) {
             chunk.len() / CODED_ROWS_PER_EXACT_ROW
         } else {
             chunk.len()
@@ -101,7 +102,7 @@ fn fits_inline(tail: &TailView, query: &BoundQuery, uses_codes: bool) -> bool {
         let vector_bytes = (chunk.len() * vector.len() * size_of::<f32>()) as u64;
         if !uses_codes || chunk.len() < CODED_ROWS_MIN {
             vector_bytes
-        } else if chunk.codes::<FlatCodes>(*attribute).is_some() {
+        } else if chunk.codes::<MemoryList>(*attribute).is_some() {
             vector_bytes / CODED_ROWS_PER_EXACT_ROW as u64
         } else {
             rows::vectors(chunk.rows(), *attribute).map_or(0, |_| u64::MAX)
@@ -243,12 +244,12 @@ struct VectorScan<'a> {
     attribute: AttrId,
     query: PreparedQuery,
     /// Prepared at the first chunk with codes; `None` within if codes cannot serve this query.
-    flat_query: Option<Option<FlatQuery>>,
+    list_query: Option<Option<MemoryListQuery>>,
     top_rows: TopK<(DocId, RowAddress), f64>,
     /// The distance within which the segments have enough rows.
     max_distance: f64,
     /// By chunk, the rows that only their error bound let pass. They wait for the final threshold, which rules out most.
-    deferred_candidates: Vec<(usize, Vec<FlatCandidate>)>,
+    deferred_candidates: Vec<(usize, Vec<ListCandidate>)>,
     n_encoded_rows: usize,
     work: SearchWork,
     distances: Vec<f32>,
@@ -268,7 +269,7 @@ impl<'a> VectorScan<'a> {
             source,
             attribute,
             query: PreparedQuery::new(metric, vector),
-            flat_query: None,
+            list_query: None,
             top_rows: TopK::new(k),
             max_distance: f64::INFINITY,
             deferred_candidates: Vec::new(),
@@ -316,24 +317,24 @@ impl<'a> VectorScan<'a> {
             && let Some(codes) = self.codes(position)?
         {
             // Taken out, because the scan changes the rest of `self`.
-            let flat_query = self.flat_query.take().unwrap_or_else(|| {
-                FlatQuery::new(&codes, self.query.query(), self.source.context.miss_rate)
+            let list_query = self.list_query.take().unwrap_or_else(|| {
+                MemoryListQuery::new(&codes, self.query.query(), self.source.context.miss_rate)
             });
-            let outcome = match &flat_query {
-                Some(flat_query) => self.scan_codes(position, mask, flat_query, &codes),
+            let outcome = match &list_query {
+                Some(list_query) => self.scan_codes(position, mask, list_query, &codes),
                 None => self.scan_vectors(position, mask),
             };
-            self.flat_query = Some(flat_query);
+            self.list_query = Some(list_query);
             return outcome;
         }
         self.scan_vectors(position, mask)
     }
 
     /// Returns the codes of a chunk, and makes them if this search is the one to. An attempt that yields none is not repeated.
-    fn codes(&mut self, position: usize) -> Result<Option<Arc<FlatCodes>>> {
+    fn codes(&mut self, position: usize) -> Result<Option<Arc<MemoryList>>> {
         let (chunk, attribute) = (self.chunk_at(position), self.attribute);
         let (metric, dims) = (self.query.metric(), self.query.dims());
-        let mut codes = chunk.codes::<FlatCodes>(attribute);
+        let mut codes = chunk.codes::<MemoryList>(attribute);
         // The limit on rows spreads the encoding of a long tail over several queries.
         if codes.is_none()
             && self.n_encoded_rows < limits::CHUNK_ROWS_MAX
@@ -351,13 +352,13 @@ impl<'a> VectorScan<'a> {
         &mut self,
         position: usize,
         mask: &RowMask,
-        flat_query: &FlatQuery,
-        codes: &FlatCodes,
+        list_query: &MemoryListQuery,
+        codes: &MemoryList,
     ) -> Result<()> {
         self.work.codes += mask.count() as u64;
         let (mut deferred_candidates, mut threshold) = (Vec::new(), self.threshold());
         let mut column = None;
-        flat_query.scan(codes, mask.words(), threshold, |candidate| {
+        list_query.scan(codes, mask.words(), threshold, |candidate| {
             if candidate.estimate > threshold {
                 deferred_candidates.push(candidate);
             } else if let Ok(Some(vectors)) = column.get_or_insert_with(|| self.vectors(position)) {

@@ -62,3 +62,13 @@ impl<'a> NearestQuery<'a> {
         }
     }
 }
+
+/// The number of leading items to fetch together, given their sizes; at least one.
+pub(super) fn batch_length(sizes: &[u64], max_bytes: u64) -> usize {
+    let mut n_bytes = 0;
+    let fits = |size: &&u64| {
+        n_bytes += **size;
+        n_bytes <= max_bytes
+    };
+    sizes.iter().take_while(fits).count().max(1)
+}

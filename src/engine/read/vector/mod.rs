@@ -5,6 +5,7 @@
 //!
 //! Codes only select candidates. These are re-ranked by their full vectors, so every returned distance is exact.
 
+mod code_lists;
 mod exact;
 mod filter;
 pub(super) mod inputs;

@@ -6,16 +6,15 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
+use super::code_lists::{self, CodeBatch};
 use super::exact::compare_part;
-use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
+use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX, batch_length};
 use super::rerank::rerank;
-use super::strategy::{
-    CodesPlace, SCAN_CANDIDATES_PER_RESULT, SegmentSearch, Strategy, codes_spare_reads,
-};
+use super::strategy::{CodesPlace, SegmentSearch, Strategy, codes_spare_reads};
 use crate::boxed;
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
-use crate::namespace::{SCANNED_BYTES_MAX, SEGMENT_CONCURRENCY, with_segment_context};
+use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
 use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{CandidateRow, Part};
@@ -48,6 +47,24 @@ struct ClusteredPart {
     strategy: Strategy,
 }
 
+impl ClusteredPart {
+    /// Records the bytes of codes that were read, and schedules their load if the segment is hot.
+    fn record_reads(&self, n_bytes: u64, attribute: AttrId) {
+        let Self {
+            part,
+            clusters,
+            codes,
+            ..
+        } = self;
+        if codes.is_whole() {
+            part.reader.count_codes(n_bytes);
+        } else if let Some(load) = codes.record_reads(n_bytes, clusters) {
+            let job = WarmupJob::Codes(part.reader.clone(), attribute, Arc::clone(clusters), load);
+            part.context.warmup.schedule(job);
+        }
+    }
+}
+
 /// Finds the nearest rows in segments, which are ascending. `is_beside_index` is that of the plan.
 ///
 /// Errors: from the readers, naming the segment. Cancel safe.
@@ -58,6 +75,8 @@ pub(super) async fn search(
     is_beside_index: bool,
 ) -> Result<Vec<SegmentTop>> {
     let (mut by_codes, mut by_vectors) = (Vec::with_capacity(parts.len()), Vec::new());
+    let mut scanned_parts = Vec::new();
+    let mut scanned_batches = Vec::new();
     let all_clusters = open_all(&parts, nearest).await?;
     if parts.len() >= MANY_SEGMENTS {
         load_codes_at_once(&parts, &all_clusters, nearest.attribute).await;
@@ -80,27 +99,40 @@ pub(super) async fn search(
             part: part.clone(),
             clusters,
         };
-        if segment.strategy != Strategy::ExactScan {
-            by_codes.push(segment);
-            continue;
+        match segment.strategy {
+            Strategy::CodesByRow | Strategy::ProbeClusters => by_codes.push(segment),
+            Strategy::ScanCodes => {
+                let [scan_codes, _] = segment.clusters.codes();
+                segment.record_reads(length(&scan_codes), nearest.attribute);
+                let batches = CodeBatch::of_clusters(&segment.clusters).into_iter();
+                scanned_batches.extend(batches.map(|batch| (scanned_parts.len(), batch)));
+                scanned_parts.push(segment.part);
+            }
+            Strategy::ExactScan => {
+                if codes_spare_reads(matching, nearest.k) {
+                    segment.record_reads(matching as u64 * VECTOR_READ_BYTES, nearest.attribute);
+                }
+                by_vectors.push(segment.part);
+            }
         }
-        if codes_spare_reads(matching, nearest.k) {
-            let read_bytes = [matching as u64 * VECTOR_READ_BYTES];
-            record_reads(
-                std::slice::from_ref(&segment),
-                &read_bytes,
-                nearest.attribute,
-            );
-        }
-        by_vectors.push(segment.part);
     }
     let exact_scans = stream::iter(by_vectors)
         .map(|part| async move { compare_part(&part, nearest).await })
         .buffered(SEGMENT_CONCURRENCY)
         .try_collect::<Vec<SegmentTop>>();
-    let (mut tops, tops_by_codes) =
-        future::try_join(exact_scans, search_readable(&parts, by_codes, nearest)).await?;
-    tops.extend(tops_by_codes);
+    let code_scans = async {
+        if scanned_parts.is_empty() {
+            return Ok(Vec::new());
+        }
+        let span = Span::child("search.clusters");
+        span.set_number("elacsym.segments", scanned_parts.len());
+        span.scope(code_lists::search(&scanned_parts, scanned_batches, nearest))
+            .await
+    };
+    let probes = search_readable(&parts, by_codes, nearest);
+    let (mut tops, scanned_tops, probed_tops) =
+        future::try_join3(exact_scans, code_scans, probes).await?;
+    tops.extend(scanned_tops.into_iter().chain(probed_tops));
     Ok(tops)
 }
 
@@ -215,10 +247,7 @@ async fn search_by_codes(
     let vector = Clusters::query(clusters, nearest.vector);
     let targets = indexed.iter().map(|segment| {
         let miss_rate = segment.part.miss_rate(nearest.attribute);
-        let mut query = CodeQuery::new(&segment.clusters.space, &vector);
-        if !segment.strategy.reads_row_codes() {
-            query = query.without_row_codes(&segment.clusters.space);
-        }
+        let query = CodeQuery::new(&segment.clusters.space, &vector);
         SearchTarget {
             clusters: Arc::clone(&segment.clusters.clusters),
             query: Arc::new(query.with_deviations(deviations(miss_rate))),
@@ -236,30 +265,12 @@ async fn search_by_codes(
                 .map_err(|error| with_segment_context(error, segment.part.reader.segment()))?;
         }
     }
-    let scanned_segments = (0..)
-        .zip(indexed.iter())
-        .filter(|(_, segment)| segment.strategy == Strategy::ScanCodes);
-    let mut scans: Vec<ClusterProbe> = scanned_segments
-        .flat_map(|(index, _)| search.all_clusters(index))
-        .collect();
-    let max_bytes = match scans.is_empty() {
-        true => FETCHED_CODES_BYTES_MAX,
-        false => SCANNED_BYTES_MAX,
-    };
-    loop {
-        let mut probes = search.clusters().unwrap_or_default();
-        probes.append(&mut scans);
-        if probes.is_empty() {
-            break;
-        }
+    while let Some(probes) = search.clusters() {
         let mut sizes = Vec::with_capacity(probes.len());
         for probe in &probes {
             let (segment, cluster) = (&indexed[probe.index as usize], probe.cluster as usize);
             let scan_bytes = length(&segment.clusters.scan_codes(cluster));
-            let all_bytes = match segment.strategy {
-                Strategy::ScanCodes => scan_bytes,
-                _ => scan_bytes + length(&segment.clusters.row_codes(cluster)),
-            };
+            let all_bytes = scan_bytes + length(&segment.clusters.row_codes(cluster));
             read_bytes[probe.index as usize] += all_bytes;
             sizes.push(match segment.codes.is_whole() {
                 true => scan_bytes,
@@ -268,38 +279,22 @@ async fn search_by_codes(
         }
         let (mut probes, mut sizes) = (&probes[..], &sizes[..]);
         while !probes.is_empty() {
-            let (batch, later_probes) = probes.split_at(batch_length(sizes, max_bytes));
+            let (batch, later_probes) =
+                probes.split_at(batch_length(sizes, FETCHED_CODES_BYTES_MAX));
             search = probe_clusters(indexed, search, batch).await?;
             (probes, sizes) = (later_probes, &sizes[batch.len()..]);
         }
     }
-    record_reads(indexed, &read_bytes, nearest.attribute);
+    for (segment, n_bytes) in indexed.iter().zip(read_bytes) {
+        segment.record_reads(n_bytes, nearest.attribute);
+    }
     indexed[0].part.context.count_work(search.work());
-    let mut n_unrefined = 0;
-    let candidates = search.finish().into_iter().filter(|candidate| {
-        let is_unrefined = indexed[candidate.index as usize].strategy == Strategy::ProbeScanCodes;
-        n_unrefined += usize::from(is_unrefined);
-        !is_unrefined || n_unrefined <= SCAN_CANDIDATES_PER_RESULT * nearest.k
-    });
-    let candidates = candidates.map(|candidate| CandidateRow {
+    let candidates = search.finish().into_iter().map(|candidate| CandidateRow {
         segment: indexed[candidate.index as usize].part.segment_number,
         row: candidate.row,
     });
     let candidates = candidates.collect();
     rerank(parts, candidates, nearest).await
-}
-
-/// Records the bytes of codes read per segment, and schedules hot segments for loading.
-fn record_reads(indexed: &[ClusteredPart], read_bytes: &[u64], attribute: AttrId) {
-    for (segment, n_bytes) in indexed.iter().zip(read_bytes) {
-        let (part, clusters) = (&segment.part, &segment.clusters);
-        if segment.codes.is_whole() {
-            part.reader.count_codes(*n_bytes);
-        } else if let Some(load) = segment.codes.record_reads(*n_bytes, clusters) {
-            let job = WarmupJob::Codes(part.reader.clone(), attribute, Arc::clone(clusters), load);
-            part.context.warmup.schedule(job);
-        }
-    }
 }
 
 /// Scores the code of each matching row of a segment. Returns the bytes of codes read.
@@ -352,16 +347,6 @@ async fn score_rows(
         tokio::task::yield_now().await;
     }
     Ok(read_bytes)
-}
-
-/// The number of clusters to fetch together, given the sizes of their codes; at least one.
-fn batch_length(sizes: &[u64], max_bytes: u64) -> usize {
-    let mut n_bytes = 0;
-    let fits = |size: &&u64| {
-        n_bytes += **size;
-        n_bytes <= max_bytes
-    };
-    sizes.iter().take_while(fits).count().max(1)
 }
 
 fn length(range: &Range<u64>) -> u64 {
@@ -430,13 +415,7 @@ async fn fetch(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Result<Vec
                 return Ok(Vec::new());
             }
             let reader = &segment.part.reader;
-            let codes = reader
-                .cluster_codes(
-                    &segment.clusters,
-                    &clusters,
-                    segment.strategy.reads_row_codes(),
-                )
-                .await;
+            let codes = reader.cluster_codes(&segment.clusters, &clusters).await;
             codes.map_err(|error| with_segment_context(error, reader.segment()))
         });
     let mut segment_codes: Vec<_> = future::try_join_all(segment_codes)

@@ -14,10 +14,8 @@ const CODED_MATCHES_PER_RESULT: usize = 4;
 const PROBE_BYTES_FACTOR: usize = 4;
 /// The cost of a request to a remote store, in bytes.
 const REQUEST_BYTES: u64 = 64 << 10;
-/// The size of a segment's codes from which [`Strategy::ProbeScanCodes`] pays.
+/// The size of a segment's codes from which the first search beside a vector index gains by skipping the finer ones.
 const SKIPPED_CODES_BYTES_MIN: u64 = 4 << 20;
-/// Candidates for each wanted row that this strategy reranks.
-pub(in crate::read) const SCAN_CANDIDATES_PER_RESULT: usize = 10;
 
 /// The strategy for finding the nearest matching rows in one clustered segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,9 +26,6 @@ pub(in crate::read) enum Strategy {
     CodesByRow,
     /// Scan the codes of the clusters near the query.
     ProbeClusters,
-    /// The same without the finer codes, for the first search of a remote segment beside a vector index. Such a segment holds few of
-    /// the nearest rows, yet a search probes most of it.
-    ProbeScanCodes,
     /// Scan the 1-bit codes of all rows, and no finer ones: a quarter of the bytes, for more candidates.
     ScanCodes,
 }
@@ -120,9 +115,9 @@ impl Strategy {
         } = search;
         let is_probed = !Clusters::is_few_for(sizes.n_probes, n_matches, k);
         // Few probes are predicted for clumped rows, but matches in far clumps would take round after round.
-        let are_probes_cheaper = is_probed
-            && sizes.scan_code_bytes > SCANNED_BYTES_MAX
-            && PROBE_BYTES_FACTOR * sizes.n_probes < sizes.n_clusters;
+        let has_few_probes = PROBE_BYTES_FACTOR * sizes.n_probes < sizes.n_clusters;
+        let are_probes_cheaper =
+            is_probed && sizes.scan_code_bytes > SCANNED_BYTES_MAX && has_few_probes;
         if place.is_remote()
             && n_matches * SCANNED_SELECTIVITY_DIVISOR < sizes.n_rows
             && !are_probes_cheaper
@@ -134,11 +129,13 @@ impl Strategy {
             return Self::ScanCodes;
         }
         if is_probed {
+            // Such a segment holds few of the nearest rows, yet a search probes most of its clusters.
             if is_beside_index
                 && place == CodesPlace::UntouchedRemoteStore
                 && sizes.code_bytes >= SKIPPED_CODES_BYTES_MIN
+                && !has_few_probes
             {
-                return Self::ProbeScanCodes;
+                return Self::ScanCodes;
             }
             return Self::ProbeClusters;
         }
@@ -216,12 +213,7 @@ mod tests {
     fn only_the_first_search_of_a_large_remote_segment_beside_an_index_skips_the_row_codes() {
         use CodesPlace::{LocalStore, RemoteStore, UntouchedRemoteStore};
         for (code_bytes, place, is_beside_index, expected) in [
-            (
-                8 << 20,
-                UntouchedRemoteStore,
-                true,
-                Strategy::ProbeScanCodes,
-            ),
+            (8 << 20, UntouchedRemoteStore, true, Strategy::ScanCodes),
             (2 << 20, UntouchedRemoteStore, true, Strategy::ProbeClusters),
             (
                 8 << 20,
@@ -235,7 +227,7 @@ mod tests {
             let sizes = SearchSizes {
                 n_rows: 50_000,
                 n_clusters: 200,
-                n_probes: 30,
+                n_probes: 60,
                 scan_code_bytes: code_bytes / 4,
                 code_bytes,
             };

@@ -5,25 +5,19 @@ use std::sync::Arc;
 use futures::future::join_all;
 use futures::stream::{self, StreamExt};
 
-use super::exact::compare_part;
+use super::code_lists::{self, CodeBatch};
 use super::inputs::NearestQuery;
 use super::plan::TenantCoverage;
-use super::rerank::rerank;
 use crate::boxed;
 use crate::error::Result;
 use crate::filter::Verdict;
 use crate::format::segment::{TenantCodes, TenantPiece};
 use crate::index::tenants::Tenants;
-use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::namespace::SEGMENT_CONCURRENCY;
 use crate::query::bind::BoundQuery;
 use crate::read::scan::top::SegmentTop;
-use crate::read::source::{CandidateRow, Part, Source};
+use crate::read::source::{Part, Source};
 use crate::segment::SegmentReader;
-use crate::vector::ivf::SearchWork;
-use crate::vector::leaves::BlockSearch;
-
-/// Pieces of one segment that are fetched and scanned together: about 2 MiB.
-const BATCH_PIECES: usize = 32;
 
 /// The codes of the tenants that a query is confined to.
 #[derive(Debug, Default)]
@@ -117,87 +111,19 @@ impl TenantScan {
         drop(join_all(reads).await);
     }
 
-    /// Finds the nearest matching rows in segments that it covers, which are ascending. One whose codes are unreadable is compared
-    /// exactly.
-    ///
-    /// Errors: from the readers, naming the segment. Cancel safe.
-    #[boxed]
+    /// Finds the nearest matching rows in segments that it covers, which are ascending. Errors: as [`code_lists::search`]. Cancel safe.
     pub(super) async fn search(
         &self,
         parts: &[Part],
         nearest: NearestQuery<'_>,
     ) -> Result<Vec<SegmentTop>> {
-        let mut reads = Vec::new();
+        let mut batches = Vec::new();
         for (position, part) in parts.iter().enumerate() {
-            let Some(segment) = self.segment(part) else {
-                continue;
-            };
-            for pieces in segment.pieces.chunks(BATCH_PIECES) {
-                reads.push(async move {
-                    (
-                        position,
-                        &segment.codes,
-                        segment.reader.tenant_pieces(pieces).await,
-                    )
-                });
+            if let Some(segment) = self.segment(part) {
+                let own_batches = CodeBatch::of_tenants(&segment.codes, &segment.pieces);
+                batches.extend(own_batches.into_iter().map(|batch| (position, batch)));
             }
         }
-        let norms = self.segments.iter().map(|segment| segment.codes.query_norm);
-        let miss_rates = parts.iter().map(|part| part.miss_rate(nearest.attribute));
-        let k = nearest
-            .k
-            .min(parts.iter().map(|part| part.live_mask.count()).sum());
-        let mut search = BlockSearch::new(
-            nearest.vector,
-            norms.fold(0.0, f32::max),
-            k,
-            miss_rates.fold(1.0, f64::min),
-        );
-        let (mut reads, mut damaged) = (
-            stream::iter(reads).buffered(SEGMENT_CONCURRENCY),
-            Vec::new(),
-        );
-        while let Some((position, codes, blocks)) = reads.next().await {
-            let part = &parts[position];
-            let blocks = part
-                .or_fall_back(blocks)
-                .map_err(|error| with_segment_context(error, part.reader.segment()));
-            let Some(blocks) = blocks? else {
-                damaged.push(position);
-                continue;
-            };
-            let (codes, mask) = (Arc::clone(codes), Arc::clone(&part.live_mask));
-            let n_bytes = blocks.iter().map(|run| run.len() as u64).sum();
-            let scan = move || {
-                let runs = blocks.iter().map(|run| &run[..]);
-                (
-                    search.scan(position as u32, &codes.space, runs, |row| {
-                        mask.contains(row as usize)
-                    }),
-                    search,
-                )
-            };
-            let n_codes;
-            (n_codes, search) = part.context.compute.run_sized(n_bytes, scan).await?;
-            part.context.count_work(SearchWork {
-                codes: n_codes,
-                ..SearchWork::default()
-            });
-        }
-        damaged.dedup();
-        let intact = search
-            .finish()
-            .into_iter()
-            .filter(|(position, _)| !damaged.contains(position));
-        let candidates = intact.map(|(position, row)| CandidateRow {
-            segment: parts[position].segment_number,
-            row,
-        });
-        let candidates = candidates.collect();
-        let mut tops = rerank(parts, candidates, nearest).await?;
-        for position in damaged {
-            tops.push(compare_part(&parts[position], nearest).await?);
-        }
-        Ok(tops)
+        code_lists::search(parts, batches, nearest).await
     }
 }

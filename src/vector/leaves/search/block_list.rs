@@ -1,14 +1,15 @@
-//! A list of blocks that needs no directory: each has its own centroid. It suits a few hundred thousand rows that are scanned whole.
+//! A list of blocks that needs no tree: each block has its own centroid. It suits a few hundred thousand rows that are scanned whole.
 
-use super::shortlist::{Hit, Shortlist};
+use super::block_scan::{CodeBlock, ProbedBlock};
+use super::shortlist::{Cutoffs, Hit, Shortlist};
 use crate::clustering::kmeans::chosen_rows;
 use crate::clustering::outliers;
-use crate::ivf::deviations;
+use crate::ivf::{Clusters, deviations};
 use crate::kernel;
-use crate::leaves::block::{self, block_bytes, empty_blocks, put_entry};
+use crate::leaves::block::{block_bytes, empty_blocks, put_entry};
 use crate::leaves::order::order;
 use crate::rabitq::{
-    BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, ScanEncoder, Space, scaled_to, scan_error, snap,
+    BLOCK_ROWS, CodeQuery, RowCodeBits, ScanEncoder, Space, scaled_to, scan_bytes, snap,
 };
 
 /// The share of the usual error bound. A scan of all blocks misses none, so quantization may use more of the miss rate.
@@ -30,13 +31,9 @@ pub fn append_blocks(space: &Space, rows: &[u32], vectors: &[f32], list: &mut Ve
         "a vector for each row"
     );
     let dims = space.padded_dims();
-    let (zero, mut placed, mut code) = (vec![0.0; dims], vec![0.0; rows.len() * dims], Vec::new());
-    for (vector, placed) in vectors
-        .chunks_exact(space.dims())
-        .zip(placed.chunks_exact_mut(dims))
-    {
-        space.place(vector, placed);
-    }
+    let placed = space.place_all(vectors);
+    let zero = vec![0.0; dims];
+    let mut code = Vec::new();
     for members in order(&placed, dims, BLOCK_ROWS).chunks(BLOCK_ROWS) {
         let points = chosen_rows(&placed, dims, members)
             .collect::<Vec<_>>()
@@ -51,6 +48,105 @@ pub fn append_blocks(space: &Space, rows: &[u32], vectors: &[f32], list: &mut Ve
         }
         list.extend(block);
     }
+}
+
+/// A block that names its centroid.
+#[derive(Debug, Clone, Copy)]
+pub struct ListedBlock<'a> {
+    centroid: Centroid<'a>,
+    pub(super) block: CodeBlock<'a>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Centroid<'a> {
+    /// An 8-bit code around zero.
+    Code(&'a [u8]),
+    Point(&'a [f32]),
+}
+
+impl Centroid<'_> {
+    /// The squared distance from a query with this squared norm.
+    #[inline]
+    fn distance(self, query: &CodeQuery, norm_squared: f32) -> f32 {
+        match self {
+            Self::Code(code) => query.distance(code, norm_squared).max(0.0),
+            Self::Point(point) => kernel::distance_squared(query.placed(), point),
+        }
+    }
+}
+
+impl<'a> ListedBlock<'a> {
+    /// The blocks in some of the bytes that [`append_blocks`] wrote.
+    pub fn all_of_list(space: &Space, bytes: &'a [u8]) -> impl Iterator<Item = Self> + use<'a> {
+        let code_bytes = RowCodeBits::Eight.row_bytes(space.padded_dims());
+        bytes
+            .chunks_exact(listed_block_bytes(space))
+            .map(move |bytes| Self {
+                centroid: Centroid::Code(&bytes[..code_bytes]),
+                block: CodeBlock::stored(&bytes[code_bytes..]),
+            })
+    }
+
+    /// The blocks of a cluster, given its scan codes and the row in each of its slots.
+    pub fn all_of_cluster(
+        clusters: &'a Clusters,
+        cluster: usize,
+        (codes, rows): (&'a [u8], &'a [u8]),
+    ) -> impl Iterator<Item = Self> {
+        let centroid = clusters.centroid(cluster);
+        let blocks = codes.chunks_exact(scan_bytes(BLOCK_ROWS, centroid.len()));
+        blocks
+            .zip(rows.as_chunks().0.chunks(BLOCK_ROWS))
+            .map(|(codes, rows)| Self {
+                centroid: Centroid::Point(centroid),
+                block: CodeBlock { codes, rows },
+            })
+    }
+}
+
+/// Visits the entries of `blocks` that may be within `threshold`. `visit` returns the threshold for later ones. Returns the number of codes.
+#[inline]
+pub(super) fn scan_listed<'a>(
+    query: &CodeQuery,
+    blocks: impl Iterator<Item = ListedBlock<'a>>,
+    mut threshold: f32,
+    mut visit: impl FnMut(Hit) -> f32,
+) -> u64 {
+    let norm_squared = kernel::norm_squared(query.placed());
+    let mut estimates = [0.0; BLOCK_ROWS];
+    let mut n_codes = 0;
+    let mut blocks = blocks.peekable();
+    while let Some(ListedBlock { centroid, block }) = blocks.next() {
+        let mut next_block = block;
+        if let Some(next) = blocks.peek() {
+            next_block = next.block;
+            if let Centroid::Code(code) = next.centroid {
+                kernel::prefetch(code);
+            }
+        }
+        let centroid_distance = centroid.distance(query, norm_squared);
+        let probed = ProbedBlock {
+            block,
+            index: 0,
+            rank: 0,
+            centroid_distance,
+        };
+        let cutoffs = Cutoffs {
+            threshold,
+            witness_distance: f32::NEG_INFINITY,
+        };
+        let distance_from =
+            |other: &CodeQuery| centroid.distance(other, kernel::norm_squared(other.placed()));
+        let correction = || query.correction(centroid_distance, distance_from);
+        for hit in probed.hits(query, next_block, cutoffs, correction, &mut estimates) {
+            // The padding has no finite estimate.
+            if hit.distance.is_finite() {
+                threshold = visit(hit);
+            }
+        }
+        n_codes += block.rows.len() as u64;
+    }
+    n_codes
 }
 
 /// A search without I/O in lists of different rows, each with a space of its own.
@@ -75,58 +171,21 @@ impl BlockSearch {
         }
     }
 
-    /// Scans runs of whole blocks from the list with the number `list`. Returns the number of codes.
+    /// Scans blocks of the list with the number `list`. Returns the number of codes.
     pub fn scan<'a>(
         &mut self,
         list: u32,
         space: &Space,
-        runs: impl Iterator<Item = &'a [u8]>,
+        blocks: impl Iterator<Item = ListedBlock<'a>>,
         mut is_match: impl FnMut(u32) -> bool,
     ) -> u64 {
         let query = CodeQuery::new(space, &self.vector).with_deviations(self.deviations);
         let query = query.without_row_codes(space);
-        let norm_squared = kernel::norm_squared(query.placed());
-        let code_bytes = RowCodeBits::Eight.row_bytes(space.padded_dims());
-        let (mut estimates, mut n_codes) = ([0.0; BLOCK_ROWS], 0);
-        let mut blocks = runs
-            .flat_map(|run| run.chunks_exact(listed_block_bytes(space)))
-            .peekable();
-        while let Some(bytes) = blocks.next() {
-            let (codes, rows) = block::split(&bytes[code_bytes..]);
-            let (next_codes, _) = block::split(&blocks.peek().unwrap_or(&bytes)[code_bytes..]);
-            let centroid_distance = query.distance(&bytes[..code_bytes], norm_squared).max(0.0);
-            let threshold = self.shortlist.threshold();
-            let survivors = query.scan(
-                codes,
-                next_codes,
-                centroid_distance,
-                threshold,
-                &mut estimates,
-            );
-            let distance_from = |other: &CodeQuery| {
-                other.distance(&bytes[..code_bytes], kernel::norm_squared(other.placed()))
-            };
-            let mut error_scale = query.error_scale(centroid_distance);
-            if survivors != 0
-                && let Some(correction) = query.correction(centroid_distance, distance_from)
-            {
-                correction.apply(codes, &mut estimates);
-                error_scale = correction.error_scale;
-            }
-            let margin_scale = query.deviations() * error_scale;
-            for position in kernel::ones(survivors) {
-                let hit = Hit {
-                    index: list,
-                    row: u32::from_le_bytes(rows[position]),
-                    distance: estimates[position] + centroid_distance,
-                    margin: margin_scale * scan_error(codes, position)
-                        + 2.0 * ROUNDING * centroid_distance,
-                    rank: 0,
-                };
-                self.shortlist.offer(hit, &mut is_match);
-            }
-            n_codes += BLOCK_ROWS as u64;
-        }
+        let n_codes = scan_listed(&query, blocks, self.shortlist.threshold(), |hit| {
+            self.shortlist
+                .offer(Hit { index: list, ..hit }, &mut is_match);
+            self.shortlist.threshold()
+        });
         self.n_codes += n_codes;
         self.shortlist.widen(self.n_codes);
         n_codes

@@ -3,11 +3,11 @@
 //! The cutoffs of a search only shrink. So the entries that pass its cutoffs now include all that it will accept later, whatever its
 //! filter. Offered in their order, they have the effect of the leaf itself.
 
+use super::block_scan::{CodeBlock, ProbedBlock};
 use super::shortlist::{Cutoffs, Hit};
 use crate::kernel::codes::DIMS_STEP;
-use crate::kernel::{self, prefetch};
-use crate::leaves::block::{self, block_bytes};
-use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, scan_error};
+use crate::leaves::block::block_bytes;
+use crate::rabitq::{BLOCK_ROWS, CodeQuery};
 
 /// An encoded hit: its row, its estimated distance and its margin, each in four little-endian bytes.
 const HIT_BYTES: usize = 12;
@@ -68,16 +68,22 @@ impl HitFinder {
     pub fn append_hits(&self, leaf: &[u8], centroid_distance: f32, hits: &mut Vec<u8>) {
         let mut estimates = [0.0; BLOCK_ROWS];
         let size = block_bytes(self.query.placed().len());
-        let mut blocks = leaf.chunks_exact(size).peekable();
-        while let Some(bytes) = blocks.next() {
-            let block = ProbedBlock {
-                bytes,
+        let mut blocks = leaf.chunks_exact(size).map(CodeBlock::stored).peekable();
+        while let Some(block) = blocks.next() {
+            let probed = ProbedBlock {
+                block,
                 index: 0,
                 rank: 0,
                 centroid_distance,
             };
-            let next_bytes = blocks.peek().unwrap_or(&bytes);
-            let block_hits = block.hits(&self.query, next_bytes, self.cutoffs, &mut estimates);
+            let next_block = *blocks.peek().unwrap_or(&block);
+            let block_hits = probed.hits(
+                &self.query,
+                next_block,
+                self.cutoffs,
+                || None,
+                &mut estimates,
+            );
             // Without cutoffs, the padding of a block passes too.
             for hit in block_hits.filter(|hit| hit.distance.is_finite()) {
                 let fields = [hit.row, hit.distance.to_bits(), hit.margin.to_bits()];
@@ -100,47 +106,4 @@ pub(super) fn decode(bytes: &[u8], index: u32, rank: u32) -> impl Iterator<Item 
             rank,
         }
     })
-}
-
-/// A block to scan, with the probe of its leaf.
-#[derive(Clone, Copy)]
-pub(super) struct ProbedBlock<'a> {
-    pub(super) bytes: &'a [u8],
-    /// The position of its index among those of the search.
-    pub(super) index: u32,
-    pub(super) rank: u32,
-    pub(super) centroid_distance: f32,
-}
-
-impl<'a> ProbedBlock<'a> {
-    /// Scans the block, and prefetches the next. Returns the entries that pass either cutoff.
-    #[inline(always)]
-    pub(super) fn hits(
-        self,
-        query: &CodeQuery,
-        next_bytes: &[u8],
-        cutoffs: Cutoffs,
-        estimates: &'a mut [f32; BLOCK_ROWS],
-    ) -> impl Iterator<Item = Hit> + use<'a> {
-        let (next_codes, next_rows) = block::split(next_bytes);
-        prefetch(next_rows);
-        let (codes, rows) = block::split(self.bytes);
-        let centroid_distance = self.centroid_distance;
-        let survivors = query.scan(
-            codes,
-            next_codes,
-            centroid_distance,
-            cutoffs.threshold,
-            estimates,
-        );
-        let witnesses = kernel::at_most(estimates, cutoffs.witness_distance - centroid_distance);
-        let margin_scale = query.deviations() * query.error_scale(centroid_distance);
-        kernel::ones(survivors | witnesses).map(move |position| Hit {
-            index: self.index,
-            row: u32::from_le_bytes(rows[position]),
-            distance: estimates[position] + centroid_distance,
-            margin: margin_scale * scan_error(codes, position) + 2.0 * ROUNDING * centroid_distance,
-            rank: self.rank,
-        })
-    }
 }

@@ -1,9 +1,11 @@
-//! The search of leaf indexes.
+//! The search of 1-bit codes, in leaves and in lists of blocks.
 //!
 //! Owns: the rounds of probes, the scan and the shortlist. Must not know: how an index was built. Read first: [`JointSearch`].
 
 mod block_list;
+mod block_scan;
 mod hits;
+mod memory_list;
 mod rejected;
 mod scan;
 mod shortlist;
@@ -17,8 +19,9 @@ use super::tree::Tree;
 use crate::ivf::SearchWork;
 use crate::rabitq::scaled_to;
 
-pub use self::block_list::{BlockSearch, append_blocks, listed_block_bytes};
+pub use self::block_list::{BlockSearch, ListedBlock, append_blocks, listed_block_bytes};
 pub use self::hits::{HitFinder, HitQuery, LeafData};
+pub use self::memory_list::{ListCandidate, MemoryList, MemoryListQuery};
 pub use self::shortlist::Cutoffs;
 
 /// Lower miss rates count as this one, which keeps error bounds finite.

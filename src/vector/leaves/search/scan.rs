@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::hits::{self, HitQuery, LeafData, ProbedBlock};
+use super::block_scan::{CodeBlock, ProbedBlock};
+use super::hits::{self, HitQuery, LeafData};
 use super::rejected::RejectedRows;
 use super::shortlist::{Cutoffs, Hit, Shortlist};
 use crate::ivf::{SearchWork, deviations};
@@ -112,7 +113,7 @@ impl IndexScan {
             match leaf_data(probe.leaf) {
                 LeafData::Codes(codes) => {
                     blocks.extend(codes.chunks_exact(size).map(|bytes| ProbedBlock {
-                        bytes,
+                        block: CodeBlock::stored(bytes),
                         index: self.index,
                         rank: rank as u32,
                         centroid_distance: probe.centroid_distance,
@@ -140,12 +141,14 @@ impl IndexScan {
         is_match: &mut dyn FnMut(u32) -> bool,
     ) {
         let mut estimates = [0.0; BLOCK_ROWS];
-        if let Some(first_block) = blocks.first() {
-            prefetch(first_block.bytes);
+        if let Some(first) = blocks.first() {
+            prefetch(first.block.codes);
+            prefetch(first.block.rows);
         }
-        for (position, block) in blocks.iter().enumerate() {
-            let next_bytes = blocks.get(position + 1).unwrap_or(block).bytes;
-            for hit in block.hits(&self.query, next_bytes, shortlist.cutoffs(), &mut estimates) {
+        for (position, probed) in blocks.iter().enumerate() {
+            let next_block = blocks.get(position + 1).unwrap_or(probed).block;
+            let cutoffs = shortlist.cutoffs();
+            for hit in probed.hits(&self.query, next_block, cutoffs, || None, &mut estimates) {
                 self.offer(hit, shortlist, is_match);
             }
         }
