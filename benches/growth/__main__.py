@@ -1,4 +1,4 @@
-"""Measures what a vector index costs as its namespace grows, and what a first query costs under a filter.
+"""Measures what a vector index costs as its namespace grows, and what a query costs under a filter.
 
 FOLDER has `base.npy`, rows of unit length in the order in which they arrive, and `queries.npy`.
 Progress goes to standard error.
@@ -15,11 +15,11 @@ from application.running import print_sections
 from vectors import remote
 from vectors.arguments import names, pair
 
-from . import filters, indexers, scale, shards, steps
+from . import filters, indexers, scale, shards, steps, warm_filters
 from .bench import Bench
 from .rows import FILES, Rows
 
-STATES = ("steps", "scale", "shards", "indexers", "filters")
+STATES = ("steps", "scale", "shards", "indexers", "filters", "warm-filters")
 
 
 def parse() -> argparse.Namespace:
@@ -38,8 +38,8 @@ def parse() -> argparse.Namespace:
     add("--starts", type=int, default=5, help="new servers for each kind of first query (%(default)s)")
     add("--delay-ms", type=float, default=300, help="added to each request to the remote store (%(default)s)")
     given = parser.parse_intermixed_args()
-    if "filters" in given.states and not given.passages:
-        parser.error("expected --passages, or --states without filters")
+    if {"filters", "warm-filters"} & set(given.states) and not given.passages:
+        parser.error("expected --passages, or --states without filters and warm-filters")
     # Checked now, since a run may reach the part that needs them only after an hour.
     programs = [given.server, *(remote.PROGRAMS if {"scale", "filters"} & set(given.states) else ())]
     files = [given.folder / name for name in FILES]
@@ -59,6 +59,8 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
             yield module.measure(bench)
     if "filters" in given.states:
         yield filters.measure(bench, given.passages, given.passage_rows)
+    if "warm-filters" in given.states:
+        yield warm_filters.measure(bench, given.passages, given.passage_rows)
 
 
 def main() -> None:

@@ -55,11 +55,16 @@ def declare_tenant(source: Store, target: Store) -> Build:
         return Build("declared", server.cpu_seconds(), server.peak_mib(), folder_bytes(target.folder))
 
 
-def measure(bench: Bench, passages: Path, count: int) -> str:
+def loaded_application(bench: Bench, passages: Path, count: int) -> tuple[Workload, Store]:
     shape = Shape(passages, bench.rows.seed, TEXT_BYTES, "uuid")
     workload = Workload(Rows(shape), count)
     store = Store(bench.binary, bench.home / shape.name(count) / "elacsym-uuid-ids", bench.settings)
     kept(store.folder, partial(store.load, workload))
+    return workload, store
+
+
+def measure(bench: Bench, passages: Path, count: int) -> str:
+    workload, store = loaded_application(bench, passages, count)
     declared = replace(store, folder=store.folder.with_name("elacsym-declared-tenant"))
     kept(declared.folder, partial(declare_tenant, store, declared))
     lines = [

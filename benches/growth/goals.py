@@ -11,7 +11,7 @@ STEP_QUERY = Target([1.7], [1.2])
 # Round trips and MB.
 FIRST_QUERY = Target([7, 12], [5, 6])
 # Relative to a tenth of the rows.
-NEW_QUERIES = Target([2.5], [1.5])
+NEW_QUERIES = Target([3], [1.5])
 # Relative to the default memory for builds.
 SMALL_BUILDS = Target([1.5], [1.1])
 # The share of the busier of two indexers.
@@ -19,8 +19,10 @@ BUSIER_INDEXER = Target([0.6], [0.6])
 # Between three servers, for a query without a filter.
 SHARD_KILOBYTES = Target([100], [30])
 # Round trips, requests and MB.
-FILTERED = Target([8, 600, 40], [6, 300, 15])
+FILTERED = Target([7, 600, 30], [6, 300, 15])
 DECLARED_TENANT = Target([7, 400, 15], [5, 150, 5])
+# Warm, relative to no filter.
+FAR_FILTER = Target([3], [2])
 
 
 def recall_cell(recall: float) -> str:

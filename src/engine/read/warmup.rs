@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::format::path;
-use crate::format::segment::VectorClusters;
 use crate::index::NumberRange;
 use crate::namespace::{DueOnRead, Namespace, ReportDue};
 use crate::runtime::WorkClass;
 use crate::segment::{DueLoad, SegmentReader, VectorIndexReader};
-use crate::types::AttrId;
 use crate::types::lock::Mutex;
+use crate::types::{AttrId, DistanceMetric};
 
 /// Warm-up jobs scheduled by one read.
 #[derive(Debug, Default)]
@@ -22,7 +21,7 @@ pub(super) enum WarmupJob {
     /// The leaves of a vector index.
     Leaves(VectorIndexReader, DueLoad),
     /// The codes and the ids of one segment.
-    Codes(SegmentReader, AttrId, Arc<VectorClusters>, DueLoad),
+    Codes(SegmentReader, AttrId, DistanceMetric, DueLoad),
     /// The ids and the full vectors of one segment.
     Rows(SegmentReader, AttrId, DueLoad),
     /// The columns of one segment that these ranges test.
@@ -61,9 +60,11 @@ pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue, repo
 async fn run_warmup(job: WarmupJob) -> Result<()> {
     match job {
         WarmupJob::Leaves(reader, load) => reader.load_leaves(load).await,
-        WarmupJob::Codes(reader, attribute, clusters, load) => {
+        WarmupJob::Codes(reader, attribute, metric, load) => {
             let reader = reader.in_background();
-            reader.load_codes(attribute, &clusters, load).await?;
+            if let Some(clusters) = reader.clusters(attribute, metric).await? {
+                reader.load_codes(attribute, &clusters, load).await?;
+            }
             reader.load_ids().await
         }
         WarmupJob::Columns(reader, ranges, load) => {

@@ -99,9 +99,9 @@ impl ResidentCodes {
         !self.is_whole() && !self.load_trigger.has_counted()
     }
 
-    /// Records that a search fetched `n_bytes` of codes. Returns their load once all of them would have cost no more.
-    pub fn record_reads(&self, n_bytes: u64, clusters: &VectorClusters) -> Option<DueLoad> {
-        self.load_trigger.add(n_bytes, clusters.codes_bytes())
+    /// Records that a search fetched `n_bytes` of codes. Returns their load once `all_bytes` would have cost no more.
+    pub fn record_reads(&self, n_bytes: u64, all_bytes: u64) -> Option<DueLoad> {
+        self.load_trigger.add(n_bytes, all_bytes)
     }
 }
 

@@ -25,23 +25,17 @@ pub(crate) async fn post_with_key(app: &axum::Router, key: &str, path: &str, bod
 }
 
 #[tokio::test]
-async fn recall_holds_with_one_two_and_five_indexes_for_a_filter_a_key_and_deleted_topics() {
+async fn recall_holds_with_one_two_and_three_indexes_for_a_filter_a_key_and_deleted_topics() {
     let rig = Rig::with(|options| {
         options.compaction.enabled = false;
-        options.vector_index.min_rows = 600;
+        options.vector_index.min_rows = 20;
     });
     let mut corpus = Corpus::new(rig, 32, 0, 0.25);
     let mut recalls = Vec::new();
-    for (n_indexes, n_rows) in [(1, 12_000), (2, 700), (3, 700), (4, 700), (5, 700)] {
+    // Each index is too small to be appended to the one before.
+    for (n_indexes, n_rows) in [(1, 12_000), (2, 550), (3, 25)] {
         corpus.add((0..n_rows).map(|row| row % TOPICS)).await;
-        // At level 10, this memory builds no index of 1,400 rows, so the small ones stay apart.
-        let builder = corpus.rig.another_with(|options| {
-            if n_indexes > 1 {
-                (options.format_level, options.vector_index.build_bytes) = (10, 64 << 10);
-            }
-        });
-        builder.post("compact?if_needed=true").await;
-        builder.engine.finish().await;
+        corpus.rig.post("compact?if_needed=true").await;
         let plan = json!({"rank_by": ["vector", "ANN", base64(&corpus.rows[0].1)], "limit": 1});
         let plan = corpus
             .rig
@@ -52,9 +46,6 @@ async fn recall_holds_with_one_two_and_five_indexes_for_a_filter_a_key_and_delet
             n_indexes,
             "{plan}"
         );
-        if matches!(n_indexes, 3 | 4) {
-            continue;
-        }
         let by_filter =
             async |rig: &Rig, query| query_with(rig, query, json!(["tenant", "Eq", 3])).await;
         let recall = corpus
@@ -124,5 +115,49 @@ async fn recall_holds_if_a_filter_admits_only_large_topics_far_from_the_query() 
         let recall = corpus.recall(topics, |topic| topic < 3, ask).await;
         println!("compacted: {is_compacted}, recall {recall:.3}");
         assert!(recall >= 0.98, "compacted: {is_compacted}, {recall}");
+    }
+}
+
+#[tokio::test]
+async fn far_filter_is_searched_by_the_codes_of_its_matches_once_they_are_resident() {
+    const ROWS: usize = 12_000;
+    const FIRST_LEAVES_MAX: u64 = 12;
+    let rig = Rig::with(|options| options.compaction.enabled = false);
+    let mut corpus = Corpus::new(rig, 64, 12, 0.1);
+    corpus.add((0..ROWS).map(|row| row % TOPICS)).await;
+    corpus.rig.compact_into_vector_index().await;
+    // Both filters match a twentieth of the rows.
+    let far_filter = json!(["topic", "Lt", 3]);
+    let even_filter = json!(["id", "Lt", ROWS / 20]);
+    let vector = base64(&corpus.rows[7].1);
+    let count_probes = async |rig: &Rig, filter: &Value| {
+        let query = json!({"rank_by": ["vector", "ANN", vector], "limit": 10, "explain": true});
+        let answer = query_with(rig, query, filter.clone()).await;
+        let work = &answer["rows"][0]["$explain"][0]["graph_stats"];
+        work["clusters_probed"].as_u64().expect("a count")
+    };
+    for (cache_bytes, has_room) in [(64 << 20, true), (2 << 20, false)] {
+        corpus.rig = corpus
+            .rig
+            .another_with(|options| options.cache_bytes = cache_bytes);
+        assert!(
+            count_probes(&corpus.rig, &far_filter).await > FIRST_LEAVES_MAX,
+            "no code is resident"
+        );
+        let ask = async |rig: &Rig, query| query_with(rig, query, far_filter.clone()).await;
+        let recall = corpus
+            .recall((3..TOPICS).cycle().take(200), |topic| topic < 3, ask)
+            .await;
+        assert!(recall >= 0.98, "{cache_bytes}: {recall}");
+        let n_probes = count_probes(&corpus.rig, &far_filter).await;
+        assert_eq!(
+            n_probes <= FIRST_LEAVES_MAX,
+            has_room,
+            "{cache_bytes}: {n_probes}"
+        );
+        assert!(
+            count_probes(&corpus.rig, &even_filter).await > FIRST_LEAVES_MAX,
+            "{cache_bytes}"
+        );
     }
 }

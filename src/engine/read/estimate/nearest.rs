@@ -178,6 +178,7 @@ impl SegmentModel<'_> {
             k: k as usize,
             place,
             is_beside_index: self.vector_search.is_beside_index,
+            has_far_filter: false,
         };
         let strategy = Strategy::for_sizes(sizes, segment_search);
         let centroids = self.trace.region_reads(Region::Centroids(attr));

@@ -307,6 +307,7 @@ async fn describe_access(
         k: nearest.k,
         place: CodesPlace::of(&part.reader, nearest.attribute),
         is_beside_index: plan.is_beside_index,
+        has_far_filter: false,
     };
     let strategy = match part.or_fall_back(clusters)?.flatten() {
         None => "no clusters: its vectors are compared".to_owned(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{join_all, try_join, try_join_all};
 
+use super::far_filter::{FilterWatch, has_resident_codes};
 use super::inputs::NearestQuery;
 use super::plan::IndexProbe;
 use super::read_ahead::{ReadAhead, read_ahead_bytes_max};
@@ -33,6 +34,8 @@ const CERTAIN_PROBES_DIVISOR: usize = 8;
 struct RunningSearch {
     search: JointSearch,
     indexes: Vec<ScannedIndex>,
+    /// Present while the search may give way to the segments.
+    filter_watch: Option<FilterWatch>,
 }
 
 /// An index that a search scans.
@@ -81,6 +84,8 @@ impl MemberFilter {
 /// The reason why a scan has paused.
 enum Pause {
     Complete,
+    /// The filter leads away from the query.
+    FarFilter,
     /// The next round would exceed the bytes that the scan was given.
     OverBudget,
     /// The next round needs the pages of these groups of each index.
@@ -117,7 +122,8 @@ fn probed_indexes<'a>(
     probes.iter().filter_map(with_leaves).collect()
 }
 
-/// Finds the nearest rows that the probed indexes cover.
+/// Finds the nearest rows that the probed indexes cover; `None` if the filter leads away from the query, and the segments find
+/// those rows faster.
 ///
 /// Errors: from the readers, naming the file of the index or the segment. Cancel safe.
 pub(super) async fn search(
@@ -125,13 +131,13 @@ pub(super) async fn search(
     probes: &[IndexProbe<'_>],
     parts: &[Part],
     nearest: NearestQuery<'_>,
-) -> Result<Vec<SegmentTop>> {
+) -> Result<Option<Vec<SegmentTop>>> {
     let probed = probed_indexes(indexes, probes);
     let members = probed.iter().flat_map(|(index, ..)| index.reader.members());
     let member_parts = members.filter_map(|member| find_part(parts, member.position));
     let member_parts: Vec<&Part> = member_parts.collect();
     let Some(first_part) = member_parts.first() else {
-        return Ok(Vec::new());
+        return Ok(Some(Vec::new()));
     };
     let span = Span::child("search.clusters");
     span.set_number("elacsym.segments", member_parts.len());
@@ -154,16 +160,23 @@ pub(super) async fn search(
     let scan = RunningSearch {
         search,
         indexes: scanned_indexes,
+        // The root of a sharded query holds the codes of only some segments.
+        filter_watch: match nearest.spread {
+            Some(_) => None,
+            None => FilterWatch::new(probes),
+        },
     };
-    let scan = span
-        .scope(pin!(complete(scan, first_part, nearest.spread)))
-        .await?;
-    // Indexes that fit only one at a time would evict each other again and again.
     let leaf_bytes = probed
         .iter()
-        .map(|(_, leaves, _)| leaves.tree().leaf_bytes());
-    let all_fit = leaf_bytes.sum::<u64>()
-        <= resident_leaf_bytes_max(first_part.reader.cache(), nearest.is_share);
+        .map(|(_, leaves, _)| leaves.tree().leaf_bytes())
+        .sum();
+    let gives_way = || has_resident_codes(&member_parts, leaf_bytes, nearest);
+    let (scan, is_complete) = span
+        .scope(pin!(complete(scan, first_part, nearest.spread, gives_way)))
+        .await?;
+    // Indexes that fit only one at a time would evict each other again and again.
+    let all_fit =
+        leaf_bytes <= resident_leaf_bytes_max(first_part.reader.cache(), nearest.is_share);
     for (position, ((index, ..), scanned)) in probed.iter().zip(&scan.indexes).enumerate() {
         first_part.context.count_work(scan.search.work(position));
         if scanned.memory_hit_bytes > 0 {
@@ -178,6 +191,9 @@ pub(super) async fn search(
             first_part.context.warmup.schedule(job);
         }
     }
+    if !is_complete {
+        return Ok(None);
+    }
     let locate = |(position, row_number): (usize, u32)| {
         let (index, ..) = probed[position];
         let (member, row) = index.addresses.get(row_number)?;
@@ -190,7 +206,9 @@ pub(super) async fn search(
         .into_iter()
         .filter_map(locate)
         .collect();
-    span.scope(pin!(rerank(parts, candidates, nearest))).await
+    span.scope(pin!(rerank(parts, candidates, nearest)))
+        .await
+        .map(Some)
 }
 
 /// Whether the servers of a sharded namespace divide the leaves of an index.
@@ -277,12 +295,14 @@ fn to_read_ahead(leaves: &Leaves, mut upcoming_leaves: Vec<u32>, max_bytes: u64)
     upcoming_leaves
 }
 
-/// Runs a scan to its end: on the calling task while it is short, then on the compute pool.
+/// Runs a scan: on the calling task while it is short, then on the compute pool. Also returns whether the scan reached its end, which
+/// it does unless its filter leads away from the query and `gives_way` agrees.
 async fn complete(
     mut scan: RunningSearch,
     part: &Part,
     spread: Option<&Spread>,
-) -> Result<RunningSearch> {
+    gives_way: impl Fn() -> bool + Send,
+) -> Result<(RunningSearch, bool)> {
     let mut is_inline = true;
     loop {
         let max_bytes = if is_inline {
@@ -295,7 +315,9 @@ async fn complete(
         let pause;
         (pause, scan) = part.context.compute.run_sized(job_bytes, advance).await?;
         match pause {
-            Pause::Complete => return Ok(scan),
+            Pause::Complete => return Ok((scan, true)),
+            Pause::FarFilter if gives_way() => return Ok((scan, false)),
+            Pause::FarFilter => scan.filter_watch = None,
             Pause::OverBudget => is_inline = false,
             Pause::Pages(groups) => Box::pin(scan.load_pages(groups)).await?,
             Pause::Missing(leaves) => Box::pin(scan.fetch(leaves, spread)).await?,
@@ -307,6 +329,13 @@ impl RunningSearch {
     /// Scans round after round, as long as their leaves are in memory and the total stays within `max_bytes`.
     fn advance(&mut self, max_bytes: u64) -> Pause {
         while let Some(step) = self.search.next_step() {
+            let codes = (0..self.indexes.len()).map(|position| self.search.work(position).codes);
+            if self
+                .filter_watch
+                .is_some_and(|watch| watch.leads_away(codes.sum()))
+            {
+                return Pause::FarFilter;
+            }
             let round = match step {
                 Step::Load(groups) => return Pause::Pages(groups),
                 Step::Scan(round) => round,
@@ -326,7 +355,12 @@ impl RunningSearch {
                 return Pause::Missing(missing_leaves);
             }
             for (position, (index, leaves)) in self.indexes.iter_mut().zip(&round).enumerate() {
-                index.scan(&mut self.search, position, leaves);
+                index.scan(
+                    &mut self.search,
+                    position,
+                    leaves,
+                    self.filter_watch.as_mut(),
+                );
             }
         }
         Pause::Complete
@@ -429,13 +463,23 @@ impl ScannedIndex {
     }
 
     /// Scans the leaves of a round, which are at hand. `position` is that of the index in the search.
-    fn scan(&mut self, search: &mut JointSearch, position: usize, round: &[u32]) {
+    fn scan(
+        &mut self,
+        search: &mut JointSearch,
+        position: usize,
+        round: &[u32],
+        mut filter_watch: Option<&mut FilterWatch>,
+    ) {
         let (tree, round_bytes) = (self.leaves.tree(), self.leaves.total_bytes(round));
         let is_match = |row_number| {
-            self.addresses.get(row_number).is_some_and(|(member, row)| {
+            let is_match = self.addresses.get(row_number).is_some_and(|(member, row)| {
                 let filter = self.filters[member].as_ref();
                 filter.is_some_and(|filter| filter.matches(row))
-            })
+            });
+            if let Some(watch) = &mut filter_watch {
+                watch.record(is_match);
+            }
+            is_match
         };
         if let Some(resident_leaves) = &self.resident_leaves {
             let leaf_bytes = |leaf| resident_leaves.get(tree.range(leaf));

@@ -7,6 +7,7 @@
 
 mod code_lists;
 mod exact;
+mod far_filter;
 mod filter;
 pub(super) mod inputs;
 pub(super) mod leaves;

@@ -2,7 +2,7 @@
 //!
 //! Matching rows are found in the vector indexes that span segments. Rows that no index covers, and the few that a narrow filter
 //! leaves, are found in their segment: by the codes of their tenants, or by its clusters. So are the rows of a wider filter, while
-//! the leaves would have to be fetched.
+//! the leaves would have to be fetched, or if it leads away from the query (`far_filter.rs`).
 
 use super::inputs::NearestQuery;
 use super::strategy::codes_spare_reads;
@@ -70,6 +70,8 @@ pub(in crate::read) struct VectorPlan<'a> {
     pub(in crate::read) segments: Vec<SegmentAccess>,
     /// Whether less than half of the matches take the path [`AccessPath::Clusters`].
     pub(in crate::read) is_beside_index: bool,
+    /// Whether an earlier plan has found that the filter leads away from the query.
+    pub(super) has_far_filter: bool,
 }
 
 /// The search of one vector index.
@@ -207,6 +209,7 @@ impl<'a> VectorPlanner<'a> {
             cold_indexes,
             segments,
             is_beside_index: 2 * n_by_clusters < n_rows,
+            has_far_filter: false,
         }
     }
 

@@ -79,7 +79,9 @@ pub(in crate::read) async fn scan(
     if is_opening_postponed {
         let plan = search.planner.predict(&search.matches_of(&parts));
         if plan.probes.is_empty() {
-            return Box::pin(search.run_plan(&plan, &parts, &[])).await;
+            // Only the probe of an index gives way.
+            let tops = Box::pin(search.run_plan(&plan, &parts, &[])).await?;
+            return Ok(tops.unwrap_or_default());
         }
         indexes = Box::pin(open_indexes(source, readers)).await?;
     }
@@ -158,25 +160,33 @@ impl<'a> NearestSearch<'a> {
         }
     }
 
-    /// Plans by the open indexes and runs the plan. Begins again without an index that turns out to be damaged.
+    /// Plans by the open indexes and runs the plan. Begins again without an index that turns out to be damaged, and without all
+    /// if the filter leads away from the query.
     async fn plan_and_run(
         &self,
         parts: &[Part],
         mut indexes: Vec<OpenVectorIndex>,
     ) -> Result<Vec<SegmentTop>> {
         let matches = self.matches_of(parts);
+        let mut has_far_filter = false;
         loop {
             let readers = indexes.iter().map(|index| &index.reader);
             let planner = VectorPlanner::new(readers, &self.tenant_scan.coverage, self.nearest);
-            let plan = planner.plan(&matches, |reader, member| {
+            let mut plan = planner.plan(&matches, |reader, member| {
                 let part = find_part(parts, reader.members()[member].position);
                 let index = leaves::find_open(&indexes, reader);
                 index.zip(part).map_or(0, |(index, part)| {
                     index.addresses.count_covered(member, &part.live_mask)
                 })
             });
+            plan.has_far_filter = has_far_filter;
             let error = match self.run_plan(&plan, parts, &indexes).await {
-                Ok(tops) => return Ok(tops),
+                Ok(Some(tops)) => return Ok(tops),
+                Ok(None) => {
+                    has_far_filter = true;
+                    indexes.clear();
+                    continue;
+                }
                 Err(error) => error,
             };
             let is_damaged = |index: &OpenVectorIndex| index.reader.is_damaged_by(&error);
@@ -188,12 +198,13 @@ impl<'a> NearestSearch<'a> {
         }
     }
 
+    /// Returns `None` if the probe of the indexes has given way to the segments.
     async fn run_plan(
         &self,
         plan: &VectorPlan<'_>,
         parts: &[Part],
         indexes: &[OpenVectorIndex],
-    ) -> Result<Vec<SegmentTop>> {
+    ) -> Result<Option<Vec<SegmentTop>>> {
         let nearest = self.nearest;
         leaves::record_spared_search(
             self.source,
@@ -217,7 +228,7 @@ impl<'a> NearestSearch<'a> {
             if by_clusters.is_empty() {
                 return Ok(Vec::new());
             }
-            segments::search(by_clusters, nearest, plan.is_beside_index).await
+            segments::search(by_clusters, nearest, plan).await
         };
         let in_tenants = async {
             if by_tenant_codes.is_empty() {
@@ -227,8 +238,10 @@ impl<'a> NearestSearch<'a> {
         };
         let (index_tops, mut tops, tenant_tops) =
             try_join3(in_indexes, in_segments, in_tenants).await?;
-        tops.extend(index_tops.into_iter().chain(tenant_tops));
-        Ok(tops)
+        Ok(index_tops.map(|index_tops| {
+            tops.extend(index_tops.into_iter().chain(tenant_tops));
+            tops
+        }))
     }
 }
 

@@ -9,6 +9,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::code_lists::{self, CodeBatch};
 use super::exact::compare_part;
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX, batch_length};
+use super::plan::VectorPlan;
 use super::rerank::rerank;
 use super::strategy::{CodesPlace, SegmentSearch, Strategy, codes_spare_reads};
 use crate::boxed;
@@ -58,21 +59,26 @@ impl ClusteredPart {
         } = self;
         if codes.is_whole() {
             part.reader.count_codes(n_bytes);
-        } else if let Some(load) = codes.record_reads(n_bytes, clusters) {
-            let job = WarmupJob::Codes(part.reader.clone(), attribute, Arc::clone(clusters), load);
+        } else if let Some(load) = codes.record_reads(n_bytes, clusters.codes_bytes()) {
+            let job = WarmupJob::Codes(
+                part.reader.clone(),
+                attribute,
+                clusters.space.metric(),
+                load,
+            );
             part.context.warmup.schedule(job);
         }
     }
 }
 
-/// Finds the nearest rows in segments, which are ascending. `is_beside_index` is that of the plan.
+/// Finds the nearest rows in segments, which are ascending.
 ///
 /// Errors: from the readers, naming the segment. Cancel safe.
 #[boxed]
 pub(super) async fn search(
     parts: Vec<Part>,
     nearest: NearestQuery<'_>,
-    is_beside_index: bool,
+    plan: &VectorPlan<'_>,
 ) -> Result<Vec<SegmentTop>> {
     let (mut by_codes, mut by_vectors) = (Vec::with_capacity(parts.len()), Vec::new());
     let mut scanned_parts = Vec::new();
@@ -91,7 +97,8 @@ pub(super) async fn search(
             n_matches: matching,
             k: nearest.k,
             place: CodesPlace::of(&part.reader, nearest.attribute),
-            is_beside_index,
+            is_beside_index: plan.is_beside_index,
+            has_far_filter: plan.has_far_filter,
         };
         let segment = ClusteredPart {
             strategy: Strategy::choose(&clusters, search),

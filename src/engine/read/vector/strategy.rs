@@ -72,6 +72,8 @@ pub(in crate::read) struct SegmentSearch {
     pub(in crate::read) place: CodesPlace,
     /// Whether vector indexes or the codes of tenants have most rows of the query.
     pub(in crate::read) is_beside_index: bool,
+    /// Whether the filter is known to lead away from the query, so that nearly all clusters would be probed.
+    pub(in crate::read) has_far_filter: bool,
 }
 
 /// The sizes that decide the strategy of one search in a segment.
@@ -112,8 +114,10 @@ impl Strategy {
             k,
             place,
             is_beside_index,
+            has_far_filter,
         } = search;
-        let is_probed = !Clusters::is_few_for(sizes.n_probes, n_matches, k);
+        let is_scored_by_row = has_far_filter && place == CodesPlace::Memory;
+        let is_probed = !is_scored_by_row && !Clusters::is_few_for(sizes.n_probes, n_matches, k);
         // Few probes are predicted for clumped rows, but matches in far clumps would take round after round.
         let has_few_probes = PROBE_BYTES_FACTOR * sizes.n_probes < sizes.n_clusters;
         let are_probes_cheaper =
@@ -169,6 +173,7 @@ mod tests {
             k: 10,
             place,
             is_beside_index: false,
+            has_far_filter: false,
         }
     }
 
