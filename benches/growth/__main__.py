@@ -1,7 +1,7 @@
 """Measures what a vector index costs as its namespace grows, and what a query costs under a filter.
 
-FOLDER has `base.npy`, rows of unit length in the order in which they arrive, and `queries.npy`.
-Progress goes to standard error.
+FOLDER has `base.npy`, rows of unit length in the order in which they arrive, and `queries.npy`; `make_set.py` makes
+one. With `--keep`, a load continues after an interruption. Progress goes to standard error.
 """
 
 import argparse
@@ -15,11 +15,11 @@ from application.running import print_sections
 from vectors import remote
 from vectors.arguments import names, pair
 
-from . import filters, indexers, scale, shards, steps, warm_filters
+from . import filters, indexers, scale, shards, size, steps, warm_filters
 from .bench import Bench
 from .rows import FILES, Rows
 
-STATES = ("steps", "scale", "shards", "indexers", "filters", "warm-filters")
+STATES = ("steps", "scale", "size", "shards", "indexers", "filters", "warm-filters")
 
 
 def parse() -> argparse.Namespace:
@@ -41,7 +41,7 @@ def parse() -> argparse.Namespace:
     if {"filters", "warm-filters"} & set(given.states) and not given.passages:
         parser.error("expected --passages, or --states without filters and warm-filters")
     # Checked now, since a run may reach the part that needs them only after an hour.
-    programs = [given.server, *(remote.PROGRAMS if {"scale", "filters"} & set(given.states) else ())]
+    programs = [given.server, *(remote.PROGRAMS if {"scale", "size", "filters"} & set(given.states) else ())]
     files = [given.folder / name for name in FILES]
     files += [given.passages / name for name in passages.FILES if given.passages]
     missing = [name for name in programs if not shutil.which(name)] + [str(one) for one in files if not one.exists()]
@@ -54,7 +54,8 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
     rows = Rows(given.folder, given.rows, given.queries, given.seed)
     bench = Bench(given.server, home, rows, dict(given.set), given.starts, given.delay_ms / 1e3)
     yield f"{len(rows):,} rows of {rows.vectors.shape[1]} x {rows.vectors.dtype}, seed {given.seed}"
-    for state, module in (("steps", steps), ("scale", scale), ("shards", shards), ("indexers", indexers)):
+    modules = {"steps": steps, "scale": scale, "size": size, "shards": shards, "indexers": indexers}
+    for state, module in modules.items():
         if state in given.states:
             yield module.measure(bench)
     if "filters" in given.states:

@@ -1,14 +1,16 @@
 """Loads rows into a store, and asks a server."""
 
+import contextlib
 import json
 import re
 import statistics
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+import sys
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from application.asking import is_cached
-from application.kept import kept
 from vectors.datasets import K, Queries
 from vectors.loading import stream_in_bulk
 from vectors.processes import Build, finish_index, folder_bytes, timed, wait_idle, wait_until
@@ -19,6 +21,7 @@ from .rows import Rows
 # Replaced files would else fill the disk, and two servers with the default cache the memory. This one holds the leaves.
 SETTINGS = {"retention.history": "0s", "gc.interval": "10s", "metrics.census": "false", "cache.memory": "5GiB"}
 ROUNDS = 5
+SAVE_SECONDS = 5
 METRIC = "cosine_distance"
 
 
@@ -36,20 +39,62 @@ class Bench:
         return Server(self.binary, store, {**SETTINGS, **(settings or {}), **self.settings}, port)
 
     def loaded(self, rows: Rows, name: str, settings: Mapping[str, str] | None = None) -> tuple[Path, Build]:
-        """Returns a store with all rows, loaded at once, and what that cost."""
+        """Returns a store with all rows, loaded at once, and what that cost. Continues a load that was interrupted."""
         folder = self.home / f"{rows.folder.resolve().name}-{len(rows)}-rows-seed-{rows.seed}" / name
+        receipt = folder.with_name(f"{name}.json")
+        if not receipt.exists():
+            print(f"loading {folder}", file=sys.stderr)
+            folder.mkdir(parents=True, exist_ok=True)
+            progress = folder.with_name(f"{name}-so-far.json")
+            with self.serve(folder, settings) as server, costs_saved(server, progress):
+                add(server, rows, range(count_rows(server), len(rows)))
+            costs = Build(**json.loads(progress.read_text()))
+            save(replace(costs, name=name, stored_bytes=folder_bytes(folder)), receipt)
+        return folder, Build(**json.loads(receipt.read_text()))
 
-        def fill() -> Build:
-            with self.serve(folder, settings) as server:
-                add(server, rows, range(len(rows)))
-                return Build(name, server.cpu_seconds(), server.peak_mib(), folder_bytes(folder))
 
-        return folder, kept(folder, fill)
+def save(costs: Build, path: Path) -> None:
+    """Replaces the file at once, so that an interruption leaves it whole."""
+    unfinished = path.with_suffix(".unfinished")
+    unfinished.write_text(json.dumps(asdict(costs)))
+    unfinished.replace(path)
+
+
+@contextlib.contextmanager
+def costs_saved(server: Server, path: Path) -> Iterator[None]:
+    """Keeps the CPU and the peak memory of a load in a file, including those of the servers before."""
+    earlier = Build(**json.loads(path.read_text())) if path.exists() else Build("", 0, 0, 0)
+    has_ended = threading.Event()
+
+    def save_costs() -> None:
+        save(Build("", earlier.cpu_seconds + server.cpu_seconds(), max(earlier.peak_mib, server.peak_mib()), 0), path)
+
+    def keep_saving() -> None:
+        while not has_ended.wait(SAVE_SECONDS) and server.process.poll() is None:
+            save_costs()
+
+    thread = threading.Thread(target=keep_saving)
+    thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()
+    save_costs()
+
+
+def count_rows(server: Server) -> int:
+    """The rows of the namespace. A bulk load that ends early leaves its first rows, without a gap."""
+    if not server.client.ask("GET", "/v1/namespaces")["namespaces"]:
+        return 0
+    answer = server.client.ask("POST", f"{NAMESPACE}/query", json.dumps({"aggregate_by": {"rows": ["Count"]}}))
+    return int(answer["aggregations"]["rows"])
 
 
 def add(server: Server, rows: Rows, places: range) -> None:
     """Loads rows, and waits for the merges and indexes that they make due."""
-    send(server, rows, places)
+    if places:
+        send(server, rows, places)
     settle(server)
 
 
@@ -78,10 +123,12 @@ def bytes_read(server: Server) -> float:
     return sum(map(float, values))
 
 
-def ask(server: Server, queries: Queries) -> tuple[float, float]:
+def ask(server: Server, queries: Queries, target_recall: float | None = None) -> tuple[float, float]:
     """Returns the CPU seconds of a query, and the recall."""
     server.client.reconnect()
-    requests = [("POST", f"{NAMESPACE}/query", body) for body in bodies(queries.vectors, K)]
+    options = {"target_recall": target_recall} if target_recall else {}
+    own_bodies = [json.dumps(json.loads(body) | options).encode() for body in bodies(queries.vectors, K)]
+    requests = [("POST", f"{NAMESPACE}/query", body) for body in own_bodies]
     cpu, _, texts = timed(server.client.exchange, requests, server.cpu_seconds)
     return cpu, queries.recall([row["id"] for row in json.loads(text)["rows"]] for text in texts)
 

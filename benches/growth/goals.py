@@ -12,6 +12,8 @@ STEP_QUERY = Target([1.7], [1.2])
 FIRST_QUERY = Target([7, 12], [5, 6])
 # Relative to a tenth of the rows.
 NEW_QUERIES = Target([3], [1.5])
+# The same for a warm query, at fifty million rows.
+WARM_QUERY = Target([2.5], [1.5])
 # Relative to the default memory for builds.
 SMALL_BUILDS = Target([1.5], [1.1])
 # The share of the busier of two indexers.

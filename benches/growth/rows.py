@@ -74,8 +74,12 @@ class Nearest:
         for ids, vectors in self.rows.blocks(places):
             live = slice(None) if is_live is None else is_live[ids]
             unit = vectors[live] / np.linalg.norm(vectors[live], axis=1, keepdims=True)
-            scores = np.hstack([self.scores, self.vectors @ unit.T])
-            candidates = np.hstack([self.ids, np.broadcast_to(ids[live], (len(scores), len(unit)))])
+            new_scores = self.vectors @ unit.T
+            # Among millions of rows, few blocks have a nearer row for a query.
+            gaining = np.flatnonzero(new_scores.max(axis=1, initial=-np.inf) > self.scores.min(axis=1))
+            scores = np.hstack([self.scores[gaining], new_scores[gaining]])
+            candidates = np.hstack([self.ids[gaining], np.broadcast_to(ids[live], (len(scores), len(unit)))])
             best = np.argpartition(-scores, K - 1, axis=1)[:, :K]
-            self.scores, self.ids = np.take_along_axis(scores, best, 1), np.take_along_axis(candidates, best, 1)
-        return Queries("queries", self.vectors, self.ids)
+            self.scores[gaining] = np.take_along_axis(scores, best, 1)
+            self.ids[gaining] = np.take_along_axis(candidates, best, 1)
+        return Queries("queries", self.vectors, self.ids.copy())
