@@ -115,13 +115,6 @@ pub(super) fn input_of(
     })
 }
 
-/// The rows of a partition of the input's tree. Errors: `Unavailable` if this server's format level has no trees.
-pub(super) fn partition_rows(namespace: &Namespace, input: &BuildInput) -> Result<u64> {
-    let sizes = namespace.shared.options.vector_index_sizes();
-    let sizes = sizes.ok_or_else(|| discarded_error(namespace, "`wal.format_level` is too low"))?;
-    Ok(sizes(input.dims).partition_rows)
-}
-
 /// Uploads an index. A base that cannot be read is reported, and left out.
 #[boxed]
 pub(super) async fn build(

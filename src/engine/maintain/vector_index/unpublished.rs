@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::build::{build, describe, input_of, partition_rows};
+use super::build::{build, describe, input_of};
 use super::files::IndexFiles;
 use super::members::{Member, count_vectors};
+use super::tree::partition_rows;
 use super::tree::{self, Next, Workspace};
 use crate::boxed;
 use crate::error::Result;

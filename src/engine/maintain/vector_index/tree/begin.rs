@@ -8,7 +8,7 @@ use super::workspace::Workspace;
 use crate::boxed;
 use crate::error::Result;
 use crate::lsm::tree_build::{BuildInput, NewPartition, TreeBuild};
-use crate::maintain::vector_index::build::partition_rows;
+use crate::maintain::vector_index::files::discarded_error;
 use crate::maintain::vector_index::members::{Member, Window, base_reader, count_vectors};
 use crate::namespace::{Namespace, with_segment_context};
 use crate::vector::leaves::{BuildOptions, Round, Tree, TreePlan, encode_partition};
@@ -174,4 +174,14 @@ async fn sample(input: &BuildInput, members: &[Arc<Member>], count: usize) -> Re
         tokio::task::yield_now().await;
     }
     Ok((numbers, vectors))
+}
+
+/// The rows of a partition of the input's tree. Errors: `Unavailable` if this server's format level has no trees.
+pub(in crate::maintain::vector_index) fn partition_rows(
+    namespace: &Namespace,
+    input: &BuildInput,
+) -> Result<u64> {
+    let sizes = namespace.shared.options.vector_index_sizes();
+    let sizes = sizes.ok_or_else(|| discarded_error(namespace, "`wal.format_level` is too low"))?;
+    Ok(sizes(input.dims).partition_rows)
 }

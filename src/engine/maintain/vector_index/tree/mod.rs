@@ -17,7 +17,6 @@ use self::begin::build_options;
 use self::dispatch::dispatch;
 use self::tasks::run_task;
 use self::workspace::read_input;
-use super::build::partition_rows;
 use super::files::WrittenIndex;
 use super::members::{Member, count_vectors};
 use crate::boxed;
@@ -29,7 +28,7 @@ use crate::peers::Peer;
 use crate::runtime::JobClaim;
 use crate::vector::leaves::Entries;
 
-pub(super) use self::begin::begin;
+pub(super) use self::begin::{begin, partition_rows};
 pub(super) use self::steps::{Next, advance};
 pub(super) use self::workspace::Workspace;
 
