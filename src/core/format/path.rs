@@ -306,6 +306,11 @@ pub fn segment_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/seg/")
 }
 
+/// The prefix of the segments and index files written under `claim`.
+pub fn claim_prefix(id: NamespaceId, claim: WalSeq) -> String {
+    format!("ns/{id}/seg/{:020}/", claim.0)
+}
+
 /// A file of the n-th segment written under `claim`.
 pub fn segment_file(id: NamespaceId, claim: WalSeq, n: u32, file: SegmentFile) -> String {
     format!("ns/{id}/seg/{:020}/{n:04}.{}", claim.0, file.suffix())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::commit::{append_plain, lost_race_error};
 use crate::error::Result;
+use crate::format::path;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{ApplyOutcome, Entry, State, indexing};
 use crate::namespace::{AppendAttempt, Claims, Log, Namespace, View};
@@ -17,6 +18,9 @@ use crate::types::{WalSeq, limits};
 const COMPACTION_BYTES_PER_MS: u64 = 2 << 10;
 /// Maximum number of times that revocations double the merge timeout.
 const TIMEOUT_DOUBLINGS_MAX: u32 = 4;
+/// Time without a new file after which a merge or build of any size has stalled, in milliseconds. The longest task of a build
+/// takes a few minutes.
+const STALL_MS: u64 = 10 * 60 * 1_000;
 
 /// Returns a number that changes whenever work of this kind makes progress.
 fn progress(kind: ClaimKind, state: &State) -> u64 {
@@ -134,6 +138,50 @@ pub(super) fn expired_compaction_claims(namespace: &Namespace, state: &State) ->
         }
     }
     expired_seqs
+}
+
+/// Aborts the merge claims of other workers that have stopped writing files, and starts the timeout of the rest anew. The timeout
+/// by size alone would let a dead worker keep the segments of a large build for hours. Errors: `Unavailable`.
+pub(super) async fn abort_stalled_claims(namespace: &Arc<Namespace>) -> Result<()> {
+    let shared = &namespace.shared;
+    let now = shared.clock.monotonic_ms();
+    let view = namespace.view();
+    let (stall_ms, old_claims) = {
+        let claims = namespace.compactor.claims.lock();
+        let stall_ms = STALL_MS << claims.revocations.min(TIMEOUT_DOUBLINGS_MAX);
+        let is_old = |claim: &WalSeq| {
+            let first_seen_ms = claims.first_seen_by_claim.get(claim).copied().flatten();
+            !claims.running_claims.contains(claim)
+                && first_seen_ms.is_some_and(|seen_ms| now.saturating_sub(seen_ms) >= stall_ms)
+        };
+        let active_claims = view.state.merging.keys().copied();
+        (stall_ms, Vec::from_iter(active_claims.filter(is_old)))
+    };
+    for claim in old_claims {
+        let idle_ms = ms_since_last_file(namespace, claim).await?;
+        if let Some(idle_ms) = idle_ms.filter(|idle_ms| *idle_ms < stall_ms) {
+            let mut claims = namespace.compactor.claims.lock();
+            let last_file_ms = now.saturating_sub(idle_ms);
+            claims.first_seen_by_claim.insert(claim, Some(last_file_ms));
+        } else {
+            tracing::info!(namespace = %namespace.name, %claim, idle_ms, "aborting stalled claim");
+            record_revocation(namespace, ClaimKind::Compact, &view.state);
+            abort_claim(namespace, ClaimKind::Compact, claim).await;
+        }
+    }
+    Ok(())
+}
+
+/// The age of a claim's newest file by the store's clock, or `None` if the claim has no file.
+async fn ms_since_last_file(namespace: &Namespace, claim: WalSeq) -> Result<Option<u64>> {
+    let prefix = path::claim_prefix(namespace.id(), claim);
+    let files = namespace.shared.bucket.list(&prefix, None, None).await?;
+    let Some(written_at) = files.iter().map(|file| file.last_modified).max() else {
+        return Ok(None);
+    };
+    let now = namespace.shared.store_time_or_own().await?;
+    let age_ms = now.0.saturating_sub(written_at.0);
+    Ok(Some(u64::try_from(age_ms).unwrap_or(0)))
 }
 
 /// Aborts the claims of merges and builds whose entries are far older than their work can take. A process that lives for less

@@ -27,7 +27,7 @@ use crate::format::segment::{self as codec, RebuiltIndex};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, IndexUpdate, Segment, SegmentId, State, indexing};
-use crate::namespace::{MissingObject, Namespace, View, is_missing};
+use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, MissingObject, Namespace, View, is_missing};
 use crate::segment::{TwoThreadExecutor, missing};
 use crate::types::WalSeq;
 
@@ -171,7 +171,7 @@ pub(super) fn busy_retry_ms(namespace: &Namespace) -> u64 {
         .shared
         .options
         .claim_patience_ms
-        .max(CLAIM_POLL_MS)
+        .clamp(CLAIM_POLL_MS, CLAIM_TIMEOUT_MS_MAX)
 }
 
 /// Returns the next untried segment, suspects first.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::claims::{expired_compaction_claims, record_revocation};
+use super::claims::{abort_stalled_claims, expired_compaction_claims, record_revocation};
 use super::commit::{append_plain, lost_race_error};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::ClaimKind;
@@ -44,6 +44,7 @@ pub(super) async fn claim_segments<J: Send>(
     pick: impl Fn(&State) -> Option<J> + Send,
     inputs: fn(&J) -> &[SegmentId],
 ) -> Result<SegmentClaim<J>> {
+    abort_stalled_claims(namespace).await?;
     let mut guard = namespace.lock_log().await;
     let mut is_caught_up = false;
     for _ in 0..limits::LOST_SLOTS_MAX {

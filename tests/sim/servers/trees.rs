@@ -207,3 +207,60 @@ async fn kill_after(victim: usize, n_done: u64) -> bool {
     assert!(!stored.is_empty() && n_repairs == 0, "{case}");
     has_ended
 }
+
+/// As if the claims were for terabytes: their timeout by size does not end within a test.
+fn with_patience_of_a_day(options: &mut EngineOptions) {
+    scale_down(options);
+    options.claim_patience_ms = 24 * 60 * 60 * 1_000;
+}
+
+#[test]
+fn build_of_a_dead_server_is_taken_over_in_minutes_whatever_its_size() {
+    for n_done in [1, 10] {
+        in_virtual_time(async {
+            let mut servers = start(n_done, &[All], with_patience_of_a_day).await;
+            let samples = add_rows(&servers, 0..1_200, 100).await;
+            while n_tasks(&servers.nodes[0]) < n_done {
+                sleep_ms(1).await;
+            }
+            servers.nodes[0].crash(&servers.world);
+            servers.add_with(All, with_patience_of_a_day).await;
+            let successor = &servers.nodes[1];
+            assert_finds_each(successor, &samples, "before the takeover").await;
+            sleep_ms(SETTLE_MS / 2).await;
+            assert_eq!(n_tasks(successor), 0, "the claim may be alive");
+            sleep_ms(2 * SETTLE_MS).await;
+            assert_eq!(successor.metrics.index_build.rows_total.get(), 1_200);
+            assert_finds_each(successor, &samples, "after the takeover").await;
+        });
+    }
+}
+
+#[test]
+fn slow_build_keeps_its_claim_while_it_writes_files() {
+    in_virtual_time(async {
+        let mut servers = start(3, &[All], with_patience_of_a_day).await;
+        let samples = add_rows(&servers, 0..1_200, 100).await;
+        while n_tasks(&servers.nodes[0]) == 0 {
+            sleep_ms(1).await;
+        }
+        let pause_ms = SETTLE_MS / 4;
+        let builder = Arc::clone(&servers.nodes[0]);
+        builder.gate.stall_for(&servers.world, "builder", pause_ms);
+        servers.add_with(All, with_patience_of_a_day).await;
+        let watcher = &servers.nodes[1];
+        let n_indexed = |node: &Node| node.metrics.index_build.rows_total.get();
+        let mut n_pauses = 0;
+        while n_indexed(&builder) + n_indexed(watcher) == 0 {
+            assert_finds_each(watcher, &samples[..1], "during the build").await;
+            let n_done = n_tasks(&builder);
+            while n_tasks(&builder) == n_done && n_indexed(&builder) + n_indexed(watcher) == 0 {
+                sleep_ms(10).await;
+            }
+            builder.gate.stall_for(&servers.world, "builder", pause_ms);
+            n_pauses += 1;
+        }
+        assert_eq!((n_indexed(&builder), n_tasks(watcher)), (1_200, 0));
+        assert!(n_pauses > 8, "only {n_pauses} pauses");
+    });
+}
