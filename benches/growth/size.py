@@ -18,8 +18,8 @@ from .scale import first_query
 LOAD_SETTINGS = {"memory.limit": "2GiB", "cache.memory": "0B"}
 # The leaves of fifty million rows of 64 dimensions are resident in this much.
 WARM_SETTINGS = {"cache.memory": "12GiB"}
-# Searches find more than their target, so this one gives a recall of about 0.95.
-LOW_TARGET = 0.9
+# Searches find more than their target, so this one gives a recall a little above 0.95.
+LOW_TARGET = 0.935
 
 
 def load_figures(bench: Bench, rows: Rows) -> tuple[Path, dict[str, str]]:
