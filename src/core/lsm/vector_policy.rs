@@ -222,10 +222,15 @@ fn pick_for(
     let replaced = merged_tiers.iter().filter_map(|tier| tier.index);
     let (largest_tier, other_tiers) = merged_tiers.split_last()?;
     let other_rows = other_tiers.iter().map(|tier| tier.live_rows).sum();
+    let base = if largest_tier.has_room_for(other_rows) {
+        largest_tier.index.cloned()
+    } else {
+        None
+    };
     Some(IndexJob {
         attribute,
         inputs,
-        base: (largest_tier.index.cloned()).filter(|_| largest_tier.has_room_for(other_rows)),
+        base,
         is_base_stale: largest_tier.is_stale(other_rows),
         replaced: replaced.map(|index| index.key().to_owned()).collect(),
     })

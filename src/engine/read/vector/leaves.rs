@@ -145,7 +145,8 @@ pub(super) async fn search(
         .iter()
         .map(|part| part.miss_rate(nearest.attribute))
         .fold(1.0, f64::min);
-    let (mut trees, mut scanned_indexes) = (Vec::new(), Vec::new());
+    let mut trees = Vec::new();
+    let mut scanned_indexes = Vec::new();
     for (index, leaves, probe) in &probed {
         trees.push(Arc::clone(leaves.tree()));
         scanned_indexes.push(ScannedIndex {

@@ -37,7 +37,7 @@ impl<'a> From<&'a [u8]> for LeafData<&'a [u8]> {
     }
 }
 
-/// The state of a search that the scan of a leaf needs. It needs no directory.
+/// The state of a search that the scan of a leaf needs. The scan needs no centroids.
 #[derive(Debug, Clone)]
 pub struct HitQuery {
     /// The query in the space of the index.

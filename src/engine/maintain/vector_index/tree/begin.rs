@@ -51,7 +51,8 @@ pub(in crate::maintain::vector_index) async fn begin(
             .map(|leaves| Arc::clone(leaves.tree())),
         None => None,
     };
-    let (n_vectors, n_added) = (count_vectors(members), count_vectors(new_members));
+    let n_vectors = count_vectors(members);
+    let n_added = count_vectors(new_members);
     let count_partitions = |n_rows: u32| u64::from(n_rows).div_ceil(partition_rows).max(1);
     let base_partitions = base
         .as_ref()

@@ -69,7 +69,8 @@ pub(super) async fn fill(
         .div_ceil((memory_bytes / PASS_DIVISOR).max(1))
         .max(1);
     let all_leaves: Vec<u32> = (0..(groups.len() * BLOCK_ROWS).max(1) as u32).collect();
-    let (mut files, mut uploaded) = (workspace.index_files(), Vec::new());
+    let mut files = workspace.index_files();
+    let mut uploaded = Vec::new();
     let (mut stored, mut bytes) = (Vec::new(), Vec::new());
     for pass in all_leaves.chunks(all_leaves.len().div_ceil(n_passes)) {
         let entries = Entries::new(&plan, pass[0]..pass[0] + pass.len() as u32);

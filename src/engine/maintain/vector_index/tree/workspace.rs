@@ -105,7 +105,8 @@ impl<'a> Workspace<'a> {
         input: &BuildInput,
         file: &ObjectRef,
     ) -> Result<Arc<TreePlan>> {
-        let (metric, dims) = (input.metric, input.dims);
+        let metric = input.metric;
+        let dims = input.dims;
         let decode = move |bytes: &[u8]| TreePlan::from_bytes(metric, dims, bytes).map(Arc::new);
         self.read(file, decode).await
     }
