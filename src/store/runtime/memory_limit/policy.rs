@@ -5,8 +5,8 @@
 const SHRINK_SIXTEENTHS: u64 = 12;
 const WAIT_SIXTEENTHS: u64 = 13;
 const SHORTAGE_SIXTEENTHS: u64 = 15;
-/// The cache keeps between these fractions of the limit. Without its vector indexes, queries take the CPU from the work that would
-/// free memory.
+/// The cache keeps between these fractions of the limit, except in a shortage. Without its vector indexes, queries take the CPU from
+/// the work that would free memory.
 const CACHE_MIN_LOW_DIVISOR: u64 = 8;
 const CACHE_MIN_HIGH_DIVISOR: u64 = 4;
 /// The memory that a flush, a merge and a few large writes need together. The cache keeps half of the rest.
@@ -92,6 +92,22 @@ impl Usage {
     /// The next ceiling of the cache; `u64::MAX` for none.
     pub(super) fn cache_ceiling(self, ceiling_bytes: u64, may_grow: bool) -> u64 {
         let step_bytes = self.limit_bytes / CACHE_STEP_DIVISOR;
+        if self.is_short() {
+            // Background jobs that began together can neither wait nor fail, so only the rest of the cache can make room.
+            let shortage_bytes = self.resident_bytes - self.sixteenths(SHORTAGE_SIXTEENTHS);
+            let kept_bytes = self.cache_bytes.saturating_sub(shortage_bytes + step_bytes);
+            return kept_bytes
+                .clamp(step_bytes, self.cache_min_bytes())
+                .min(ceiling_bytes);
+        }
+        if ceiling_bytes < self.cache_min_bytes() {
+            let has_passed = may_grow && self.resident_bytes <= self.sixteenths(WAIT_SIXTEENTHS);
+            return if has_passed {
+                self.cache_min_bytes()
+            } else {
+                ceiling_bytes
+            };
+        }
         if self.excess_bytes() > 0 {
             let kept_bytes = self
                 .cache_bytes
@@ -169,7 +185,7 @@ mod tests {
 
     #[test]
     fn cache_settles_beside_any_steady_work_and_uses_most_of_the_rest() {
-        for work_mib in (60..900).step_by(20) {
+        for work_mib in (60..=820).step_by(20) {
             for first_ceiling in [128 * MIB, u64::MAX] {
                 let filled = |ceiling: u64| usage(work_mib, (ceiling / MIB).min(512), 0);
                 let next = |ceiling: u64| filled(ceiling).cache_ceiling(ceiling, true);
@@ -190,9 +206,20 @@ mod tests {
         for (limit_mib, kept_mib) in [(256, 32), (1_024, 128), (1_280, 256), (2_048, 512)] {
             let overloaded = Usage {
                 limit_bytes: limit_mib * MIB,
-                ..usage(limit_mib, limit_mib / 2, 0)
+                ..usage(limit_mib * 3 / 8, limit_mib / 2, limit_mib)
             };
             assert_eq!(overloaded.cache_ceiling(u64::MAX, true), kept_mib * MIB);
+        }
+    }
+
+    #[test]
+    fn cache_falls_below_its_share_in_a_shortage_and_regains_it_afterwards() {
+        for (work_mib, kept_mib) in [(840, 104), (900, 44), (1_000, 16)] {
+            let ceiling = usage(work_mib, 128, 0).cache_ceiling(128 * MIB, true);
+            assert_eq!(ceiling, kept_mib * MIB);
+            let next = |work_mib| usage(work_mib, kept_mib, 0).cache_ceiling(ceiling, true);
+            assert_eq!(next(work_mib), ceiling, "{work_mib} MiB of work");
+            assert_eq!(next(700), 128 * MIB, "after {work_mib} MiB of work");
         }
     }
 
