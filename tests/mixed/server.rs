@@ -104,6 +104,7 @@ impl Server {
             options.bulk_bytes = 48;
             if features.has_large_runs {
                 options.vector_index.partition_rows = 3;
+                options.vector_index.root_partitions_max = 0;
                 options.flush_bytes = 64;
                 options.bulk_bytes = 1 << 20;
                 options.compaction.policy.target_bytes = 3_000;

@@ -126,6 +126,7 @@ impl World {
             directory: self.upload(claim, "directory"),
             leaves: vec![self.upload(claim, "leaves")],
             tree: Some(TreeFiles {
+                lists_branches: true,
                 pages: vec![self.upload(claim, "pages")],
                 room: 0,
             }),

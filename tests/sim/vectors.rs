@@ -97,6 +97,7 @@ fn start_node(
     let adjust = |options: &mut EngineOptions| {
         options.vector_index.min_rows = 4;
         options.vector_index.partition_rows = partition_rows;
+        options.vector_index.root_partitions_max = 1;
         options.vector_index.quiet_ms = 50;
     };
     Node::start_with(world, store, options, None, label, adjust)

@@ -15,7 +15,7 @@ from client import Client
 
 OLDER_SETTINGS = SPED_UP | {"flush.age": "4s", "gc.interval": "5s"}
 # The newest level that the older build knows. It stays pinned, since the way back ends when the pin is removed.
-NEWER_SETTINGS = OLDER_SETTINGS | {"wal.format_level": "15", "memory.limit": "512MiB"}
+NEWER_SETTINGS = OLDER_SETTINGS | {"wal.format_level": "16", "memory.limit": "512MiB"}
 # Long enough for a flush while both builds serve.
 MIXED_SECONDS = 5
 WORK_SECONDS_MAX = 180

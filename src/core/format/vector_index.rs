@@ -10,10 +10,10 @@ use roaring::RoaringBitmap;
 use super::deletions;
 use super::frame::{self, Cursor, ObjectKind, corrupt};
 use crate::error::{Error, Fact, Result};
-use crate::lsm::vector_index::{LEVEL, TREE_LEVEL};
-use crate::lsm::{IndexedRows, VectorIndex};
+use crate::lsm::vector_index::{BRANCH_LEVEL, LEVEL, TREE_LEVEL};
+use crate::lsm::{IndexedRows, TreeFiles, VectorIndex};
 use crate::types::DistanceMetric;
-use crate::vector::leaves::Tree;
+use crate::vector::leaves::{RootKind, Tree};
 
 pub use crate::lsm::segment::LeafLocation;
 
@@ -23,7 +23,7 @@ const EMPTY_DIRECTORY: [u8; 4] = [0; 4];
 /// The decoded root of a tree.
 #[derive(Debug)]
 pub struct TreeRoot {
-    /// The means of the groups, and the pages that are loaded.
+    /// The means of the branches, and the pages that are loaded.
     pub tree: Arc<Tree>,
     files: LeafFiles,
 }
@@ -34,8 +34,20 @@ struct LeafFiles(Vec<u64>);
 
 impl TreeRoot {
     /// Encodes the file of a root.
-    pub fn seal(root: &[u8]) -> Vec<u8> {
-        frame::seal_at(ObjectKind::VectorTree, TREE_LEVEL, root)
+    pub fn seal(kind: RootKind, root: &[u8]) -> Vec<u8> {
+        let level = match kind {
+            RootKind::Groups => TREE_LEVEL,
+            RootKind::Branches => BRANCH_LEVEL,
+        };
+        frame::seal_at(ObjectKind::VectorTree, level, root)
+    }
+
+    /// The nodes that the root of a tree lists.
+    pub fn kind(tree: &TreeFiles) -> RootKind {
+        match tree.lists_branches {
+            true => RootKind::Branches,
+            false => RootKind::Groups,
+        }
     }
 
     /// Encodes the file that stands for the root if no row has a vector.
@@ -53,8 +65,10 @@ impl TreeRoot {
         bytes: &[u8],
     ) -> Result<Option<Self>> {
         let key = index.key();
-        let tree = if index.tree.is_some() {
-            Tree::from_bytes(metric, dims, open(key, ObjectKind::VectorTree, bytes)?)
+        let tree = if let Some(files) = &index.tree {
+            let (level, payload) = frame::open_any(key, ObjectKind::VectorTree, bytes)?;
+            frame::check_level(key, level, index.level())?;
+            Tree::from_root(Self::kind(files), metric, dims, payload)
         } else {
             let payload = open(key, ObjectKind::VectorDirectory, bytes)?;
             if payload == EMPTY_DIRECTORY && index.leaves.is_empty() {
@@ -217,15 +231,12 @@ pub fn identify(key: &str, bytes: &[u8]) -> Result<&'static str> {
 
 fn open<'a>(key: &str, kind: ObjectKind, bytes: &'a [u8]) -> Result<&'a [u8]> {
     let (level, payload) = frame::open_any(key, kind, bytes)?;
-    frame::check_level(
-        key,
-        level,
-        if kind == ObjectKind::VectorTree {
-            TREE_LEVEL
-        } else {
-            LEVEL
-        },
-    )?;
+    let expected_level = match kind {
+        ObjectKind::VectorTree if level == BRANCH_LEVEL => BRANCH_LEVEL,
+        ObjectKind::VectorTree => TREE_LEVEL,
+        _ => LEVEL,
+    };
+    frame::check_level(key, level, expected_level)?;
     Ok(payload)
 }
 

@@ -96,6 +96,9 @@ pub struct TreeFiles {
     pub pages: Vec<ObjectRef>,
     /// The rows that may still be appended before it is trained again.
     pub room: u64,
+    /// Whether the root lists the branches, and not the groups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lists_branches: bool,
 }
 
 /// The place of a leaf.

@@ -65,7 +65,7 @@ fn without_files(index: &VectorIndex) -> VectorIndex {
         leaves: Vec::new(),
         tree: index.tree.as_ref().map(|tree| TreeFiles {
             pages: Vec::new(),
-            room: tree.room,
+            ..*tree
         }),
         ..*index
     }
@@ -85,6 +85,7 @@ mod tests {
         Arc::make_mut(&mut index).tree = Some(TreeFiles {
             pages: index.leaves.clone(),
             room: 5,
+            lists_branches: true,
         });
         let covered = |n| Segment {
             vector_indexes: vec![IndexedRows {

@@ -1,6 +1,7 @@
 //! The messages of a tree's build: its tasks, their outputs, and the state between two steps. None is ever part of a log.
 //!
 //! A task names immutable files only, and uploads new ones under the build's claim. So any server or worker can run it, also twice.
+//! A change to the bytes of working files renames a field of the task, so that a server of another release refuses the task.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -91,7 +92,7 @@ pub enum TreeWork {
         /// The positions of their segments.
         segments: Range<usize>,
         /// The files of the new centroids. Except in the first round, those of the base precede them.
-        centroids: Vec<ObjectRef>,
+        centroid_files: Vec<ObjectRef>,
         /// The first leaf of each partition that gets records.
         starts: Vec<u32>,
     },
@@ -122,6 +123,13 @@ pub struct Records {
     pub range: Range<u64>,
     /// The crc32c of those.
     pub checksum: u32,
+}
+
+impl Records {
+    /// The size of the run.
+    pub fn bytes(&self) -> u64 {
+        self.range.end.saturating_sub(self.range.start)
+    }
 }
 
 /// The output of a task.

@@ -4,7 +4,7 @@
 //! garbage collection therefore treat its files like any other file of a segment. An index is derived: removing it is always safe,
 //! and its rows are then searched segment by segment. A build reserves its segments with the claim of a compaction.
 //!
-//! Reasons: `docs/decisions/0023-one-tree-for-an-attribute.md`.
+//! Reasons: `docs/decisions/0030-one-tree-at-every-size.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +18,8 @@ use crate::types::{AttrId, NamespaceSchema, ObjectRef};
 pub const LEVEL: u16 = 6;
 /// The format level that introduced trees.
 pub const TREE_LEVEL: u16 = 11;
+/// The format level that introduced roots which list only the branches.
+pub const BRANCH_LEVEL: u16 = 16;
 
 /// A segment's share of a new index.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -82,11 +84,20 @@ pub(super) fn vector_index_files(segments: &[Arc<Segment>]) -> impl Iterator<Ite
 impl VectorIndex {
     /// The format level that a reader must support.
     pub fn level(&self) -> u16 {
-        if self.tree.is_some() {
-            TREE_LEVEL
-        } else {
-            LEVEL
+        match &self.tree {
+            None => LEVEL,
+            Some(tree) if tree.lists_branches => BRANCH_LEVEL,
+            Some(_) => TREE_LEVEL,
         }
+    }
+}
+
+/// The most leaves that a tree may have. Servers from before [`BRANCH_LEVEL`] cannot append to one with more.
+pub fn max_leaves(format_level: u16) -> usize {
+    if format_level >= BRANCH_LEVEL {
+        1 << 30
+    } else {
+        1 << 20
     }
 }
 

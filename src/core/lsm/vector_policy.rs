@@ -259,6 +259,7 @@ mod tests {
         let tree = TreeFiles {
             pages: vec![index.directory.clone()],
             room: u64::from(has_room) * initial_room(rows.into()),
+            lists_branches: false,
         };
         Arc::make_mut(&mut index).tree = (name != "old").then_some(tree);
         index

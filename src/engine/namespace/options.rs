@@ -176,6 +176,12 @@ impl EngineOptions {
         })
     }
 
+    /// Whether the root of a new tree of `n_partitions` lists only its branches.
+    pub(crate) fn lists_branches(&self, n_partitions: usize) -> bool {
+        self.format_level >= vector_index::BRANCH_LEVEL
+            && n_partitions > self.vector_index.root_partitions_max
+    }
+
     /// Whether the log records the API key of each write.
     pub(crate) fn records_authors(&self) -> bool {
         self.writes_links()
@@ -259,6 +265,8 @@ pub struct VectorIndexOptions {
     pub build_bytes: u64,
     /// Rows in a partition, if `build_bytes` allows so many.
     pub partition_rows: u64,
+    /// The most partitions of a tree whose root lists all groups. That of a larger tree lists only the branches.
+    pub root_partitions_max: usize,
     /// Time for which the segments must stay unchanged before a build, in milliseconds.
     pub quiet_ms: u64,
 }
@@ -275,6 +283,7 @@ impl Default for VectorIndexOptions {
             min_rows: limits::VECTOR_INDEX_ROWS_MIN,
             build_bytes: limits::VECTOR_INDEX_BUILD_BYTES,
             partition_rows: limits::VECTOR_INDEX_PARTITION_ROWS,
+            root_partitions_max: limits::VECTOR_INDEX_ROOT_PARTITIONS_MAX,
             quiet_ms: limits::VECTOR_INDEX_QUIET_MS,
         }
     }

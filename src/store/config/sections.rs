@@ -139,7 +139,7 @@ impl Default for WalSettings {
     fn default() -> Self {
         Self {
             freshness: Freshness::default(),
-            format_level: 15,
+            format_level: 16,
         }
     }
 }

@@ -210,6 +210,8 @@ pub const VECTOR_INDEX_BUILD_BYTES: u64 = 512 << 20;
 pub const VECTOR_INDEX_ROWS_MAX: u64 = 1 << 31;
 /// Default rows in a partition of a vector index.
 pub const VECTOR_INDEX_PARTITION_ROWS: u64 = 1 << 20;
+/// Maximum partitions of a vector index whose root lists all groups. That takes a few MB at most, and spares a round trip.
+pub const VECTOR_INDEX_ROOT_PARTITIONS_MAX: usize = 32;
 /// Time for which the segments must stay unchanged before a vector index is built, milliseconds.
 pub const VECTOR_INDEX_QUIET_MS: u64 = 3_000;
 /// Retention period of historical states.

@@ -5,8 +5,8 @@
 
 use crate::clustering::outliers;
 use crate::rabitq::{
-    BLOCK_ROWS, RowCodeBits, ScanEncoder, clear_block, decode_point, has_scan_code, put_scan_code,
-    scan_bytes, snap,
+    BLOCK_ROWS, RowCodeBits, ScanEncoder, add_biases, clear_block, decode_around_zero,
+    decode_point, has_scan_code, put_scan_code, scan_bytes, snap,
 };
 
 /// Centroids as a search ranks them: by squared distance plus a bias.
@@ -36,57 +36,41 @@ impl Centroids {
         let zero = vec![0.0; dims];
         let mut mean_codes = Vec::new();
         let mut codes = Vec::new();
-        for group in points.chunks_mut(BLOCK_ROWS * dims) {
+        let mut scan = Vec::new();
+        let groups = points.chunks_mut(BLOCK_ROWS * dims);
+        for (group, biases) in groups.zip(biases.chunks(BLOCK_ROWS)) {
             let mut mean = outliers::mean(group, dims);
             snap(&zero, &mut mean, RowCodeBits::Eight, &mut mean_codes);
             for point in group.chunks_exact_mut(dims) {
                 snap(&mean, point, bits, &mut codes);
             }
+            scan.extend(encode_scan_block(&mean, group, biases));
         }
-        let mut centroids = Self {
+        Self {
             dims,
             bits,
             mean_codes,
             codes,
-            scan: Vec::new(),
+            scan,
             group_biases: group_biases(&biases),
             biases,
-        };
-        centroids.scan = centroids.encode_scan(points, |_| true);
-        centroids
-    }
-
-    /// The same centroids with other biases.
-    pub(super) fn with_biases(&self, biases: Vec<f32>) -> Self {
-        let mut centroids = Self {
-            group_biases: group_biases(&biases),
-            biases,
-            ..self.clone()
-        };
-        centroids.scan = centroids.encode_scan(&self.points(), |leaf| self.is_ranked(leaf));
-        centroids
-    }
-
-    /// Encodes the scan blocks of the decoded `points`. A leaf that fails `is_ranked` gets no code.
-    fn encode_scan(&self, points: &[f32], is_ranked: impl Fn(usize) -> bool) -> Vec<u8> {
-        let mut scan = Vec::new();
-        let mut code = Vec::new();
-        for (number, group) in points.chunks(BLOCK_ROWS * self.dims).enumerate() {
-            let mean = self.group_mean(number);
-            let mut encoder = ScanEncoder::new(&mean);
-            let mut block = vec![0; scan_bytes(BLOCK_ROWS, self.dims)];
-            clear_block(&mut block);
-            for (position, point) in group.chunks_exact(self.dims).enumerate() {
-                let leaf = number * BLOCK_ROWS + position;
-                if is_ranked(leaf) {
-                    code.clear();
-                    encoder.append(&mean, point, self.biases[leaf], &mut code);
-                    put_scan_code(&code, position, &mut block);
-                }
-            }
-            scan.extend(block);
         }
-        scan
+    }
+
+    /// Replaces the biases.
+    pub(super) fn set_biases(&mut self, biases: Vec<f32>) {
+        let blocks = self
+            .scan
+            .chunks_exact_mut(scan_bytes(BLOCK_ROWS, self.dims));
+        let pairs = biases
+            .chunks(BLOCK_ROWS)
+            .zip(self.biases.chunks(BLOCK_ROWS));
+        for (block, (new_biases, old_biases)) in blocks.zip(pairs) {
+            let changes = new_biases.iter().zip(old_biases);
+            add_biases(block, changes.map(|(new, old)| new - old));
+        }
+        self.group_biases = group_biases(&biases);
+        self.biases = biases;
     }
 
     /// Completes the last group with fillers. A filler repeats a centroid of its group, but has no scan code and so is never ranked.
@@ -128,14 +112,9 @@ impl Centroids {
         has_scan_code(self.scan_block(leaf / BLOCK_ROWS), leaf % BLOCK_ROWS)
     }
 
-    pub(super) fn group_mean(&self, group: usize) -> Vec<f32> {
-        let (size, zero) = (
-            RowCodeBits::Eight.row_bytes(self.dims),
-            vec![0.0; self.dims],
-        );
-        let mut mean = zero.clone();
-        decode_point(&zero, &self.mean_codes[group * size..][..size], &mut mean);
-        mean
+    fn group_mean(&self, group: usize) -> Vec<f32> {
+        let size = RowCodeBits::Eight.row_bytes(self.dims);
+        decode_mean(&self.mean_codes[group * size..][..size], self.dims)
     }
 
     /// Decodes all centroids, `[n, dims]`.
@@ -175,4 +154,25 @@ impl Centroids {
 pub(super) fn group_biases(biases: &[f32]) -> Vec<f32> {
     let mean = |group: &[f32]| group.iter().sum::<f32>() / group.len() as f32;
     biases.chunks(BLOCK_ROWS).map(mean).collect()
+}
+
+/// Decodes an 8-bit code around zero.
+pub(super) fn decode_mean(code: &[u8], dims: usize) -> Vec<f32> {
+    let mut mean = vec![0.0; dims];
+    decode_around_zero(code, &mut mean);
+    mean
+}
+
+/// Encodes up to 64 points around their mean. The estimates of the block include the biases.
+pub(super) fn encode_scan_block(mean: &[f32], points: &[f32], biases: &[f32]) -> Vec<u8> {
+    let mut block = vec![0; scan_bytes(BLOCK_ROWS, mean.len())];
+    clear_block(&mut block);
+    let mut encoder = ScanEncoder::new(mean);
+    let mut code = Vec::new();
+    for (position, (point, bias)) in points.chunks_exact(mean.len()).zip(biases).enumerate() {
+        code.clear();
+        encoder.append(mean, point, *bias, &mut code);
+        put_scan_code(&code, position, &mut block);
+    }
+    block
 }

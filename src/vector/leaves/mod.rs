@@ -1,6 +1,6 @@
 //! The leaf index: one fine clustering of many rows, in bytes that are searched as they are stored.
 //!
-//! Rows are clustered into *leaves* of about 64, and each is *spilled* to up to three more. A leaf is one range of 1-bit codes
+//! Rows are clustered into *leaves* of 64 to 128, and each is *spilled* to up to three more. A leaf is one range of 1-bit codes
 //! and row numbers. A [`Tree`] has the centroids. A search ranks the leaves, scans them until the stop rule ends the search, and
 //! returns the rows whose exact distances are needed (`docs/decisions/0023-one-tree-for-an-attribute.md`).
 //!
@@ -12,6 +12,7 @@ mod block;
 mod build;
 mod bytes;
 mod centroids;
+mod level_ranking;
 mod order;
 mod probes;
 mod ranking;
@@ -21,11 +22,14 @@ mod stop;
 mod tests;
 mod tree;
 
-pub use build::{Assigner, BuildOptions, Calibration, Entries, Parents, Round, Trainer, TreePlan};
+pub use build::{
+    Assigner, BuildOptions, Calibration, Entries, Parents, PilotSearches, Round, RowCentroids,
+    Trainer, TreePlan,
+};
 pub use search::{
     BlockSearch, Cutoffs, HitFinder, HitQuery, JointSearch, LeafData, ListCandidate, ListedBlock,
     MemoryList, MemoryListQuery, Step, append_blocks, listed_block_bytes,
 };
 pub use tree::{
-    Group, PageLocation, StoredLeaf, Tree, decode_partition, encode_partition, partition_head,
+    Group, Page, PageLocation, RootKind, StoredLeaf, Tree, decode_partition, encode_partition,
 };

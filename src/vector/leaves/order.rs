@@ -9,7 +9,7 @@ use crate::rabitq::BLOCK_ROWS;
 /// Iterations that find the direction of a split.
 const SPLIT_ITERATIONS: usize = 6;
 
-/// Orders `points`, `[n, dims]`, by splitting them in two again and again. No split cuts through a group of 64, and up to
+/// Orders `points`, `[n, dims]`, by splitting them in two again and again. No split cuts through a group or a branch, and up to
 /// `unordered` points are not split at all.
 pub(super) fn order(points: &[f32], dims: usize, unordered: usize) -> Vec<u32> {
     let mut order: Vec<u32> = (0..(points.len() / dims) as u32).collect();
@@ -22,11 +22,9 @@ fn bisect(points: &[f32], dims: usize, unordered: usize, order: &mut [u32]) {
     if order.len() <= unordered.max(2) {
         return;
     }
-    let alignment = if order.len() > BLOCK_ROWS {
-        BLOCK_ROWS
-    } else {
-        1
-    };
+    let node_sizes = [BLOCK_ROWS * BLOCK_ROWS, BLOCK_ROWS].into_iter();
+    let alignment = node_sizes.filter(|size| order.len() > *size).max();
+    let alignment = alignment.unwrap_or(1);
     let middle = order.len().div_ceil(alignment) / 2 * alignment;
     let weights = [-1.0 / middle as f32, 1.0 / (order.len() - middle) as f32];
     for _ in 0..SPLIT_ITERATIONS {

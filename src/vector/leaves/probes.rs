@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::ranking::{Probe, Ranking, Stage};
-use super::tree::Tree;
+use super::tree::{Page, Tree};
 use crate::kernel;
 use crate::rabitq::CodeQuery;
 
@@ -17,6 +17,8 @@ const GROUPS_BASE: usize = 96;
 const SCORED_PER_LEAF: usize = 2;
 /// The factor on both in a thorough ranking.
 const THOROUGH_FACTOR: usize = 8;
+/// Branches are few, and each load of them costs a round trip. So those of this many further stages are loaded too.
+const BRANCH_STAGES_AHEAD: usize = 3;
 
 /// The probes of one query. Their order does not depend on how far ahead they are ranked, nor on the pages that were loaded.
 #[derive(Debug)]
@@ -24,8 +26,10 @@ pub(super) struct Probes {
     tree: Arc<Tree>,
     ranking: Ranking,
     ranked: Vec<Probe>,
-    /// The number of leaves that the last stage was to rank.
-    stage_leaves: usize,
+    /// The number of stages that have run.
+    n_stages: usize,
+    /// The number of groups that are chosen up to each stage, which may not have run yet.
+    group_ends: Vec<usize>,
     /// Once the ranking is thorough, the leaves that were probed before, ascending.
     earlier_leaves: Option<Vec<u32>>,
 }
@@ -38,10 +42,11 @@ impl Probes {
         };
         let has_outliers = !tree.range(outliers.leaf).is_empty();
         Self {
-            ranking: start_ranking(&tree, query),
+            ranking: Ranking::new(&tree, query),
             ranked: has_outliers.then_some(outliers).into_iter().collect(),
             tree,
-            stage_leaves: 0,
+            n_stages: 0,
+            group_ends: Vec::new(),
             earlier_leaves: None,
         }
     }
@@ -55,8 +60,9 @@ impl Probes {
     /// Beyond the query's own region, many leaves are about as far, and their scan codes are too coarse to pick the best.
     pub(super) fn rank_thoroughly(&mut self, query: &CodeQuery, n_probed: usize) -> usize {
         let restart = || {
-            self.ranking = start_ranking(&self.tree, query);
-            self.stage_leaves = 0;
+            self.ranking = Ranking::new(&self.tree, query);
+            self.n_stages = 0;
+            self.group_ends.clear();
             self.ranked.truncate(n_probed);
             let mut leaves: Vec<u32> = self.ranked.iter().map(|probe| probe.leaf).collect();
             leaves.sort_unstable();
@@ -76,35 +82,41 @@ impl Probes {
         &self.ranked[..count.min(self.ranked.len())]
     }
 
-    /// The groups whose pages must be loaded so that `count` probes can be ranked.
-    pub(super) fn missing_pages(&mut self, query: &CodeQuery, count: usize) -> Vec<u32> {
+    /// The next pages to load so that `count` probes can be ranked.
+    pub(super) fn missing_pages(&mut self, query: &CodeQuery, count: usize) -> Vec<Page> {
         loop {
             self.first(query, count);
             if self.has_ranked(count) {
                 return Vec::new();
             }
-            let n_leaves = count.min(self.tree.leaves()).next_power_of_two();
-            let stage = self.stage(n_leaves.max(self.next_stage_leaves()));
-            let groups = self.ranking.upcoming_groups(stage.n_groups);
-            let groups: Vec<u32> = groups
-                .filter(|group| self.tree.group(*group).is_none())
-                .collect();
+            let n_leaves = count.min(self.tree.leaves());
+            let n_doublings = n_leaves
+                .div_ceil(FIRST_STAGE_LEAVES)
+                .next_power_of_two()
+                .ilog2();
+            let last_stage = (n_doublings as usize).max(self.n_stages);
+            let pages = match self.choose_groups(query, last_stage) {
+                Some(n_chosen) => self.ranking.missing_groups(&self.tree, n_chosen),
+                None => {
+                    let stage = self.stage(last_stage + BRANCH_STAGES_AHEAD);
+                    self.ranking.missing_branches(&self.tree, stage.n_groups)
+                }
+            };
             // Another search may have loaded them meanwhile.
-            if !groups.is_empty() {
-                return groups;
+            if !pages.is_empty() {
+                return pages;
             }
         }
     }
 
     fn has_ranked(&self, count: usize) -> bool {
-        self.ranked.len() >= count || self.stage_leaves + 1 >= self.tree.leaves()
+        let last_stage = self.n_stages.checked_sub(1);
+        let n_ranked = last_stage.map_or(0, |number| self.stage(number).n_ranked);
+        self.ranked.len() >= count || n_ranked + 1 >= self.tree.leaves()
     }
 
-    fn next_stage_leaves(&self) -> usize {
-        (2 * self.stage_leaves).max(FIRST_STAGE_LEAVES)
-    }
-
-    fn stage(&self, n_ranked: usize) -> Stage {
+    fn stage(&self, number: usize) -> Stage {
+        let n_ranked = FIRST_STAGE_LEAVES << number;
         let factor = self.earlier_leaves.as_ref().map_or(1, |_| THOROUGH_FACTOR);
         let n_groups = (GROUPS_PER_LEAF * n_ranked).min(GROUPS_BASE + n_ranked / 2);
         Stage {
@@ -114,16 +126,29 @@ impl Probes {
         }
     }
 
+    /// Chooses the groups of the stages up to one. Returns their number; `None` while a branch is not loaded.
+    fn choose_groups(&mut self, query: &CodeQuery, last_stage: usize) -> Option<usize> {
+        for number in self.group_ends.len()..=last_stage {
+            let n_groups = self.stage(number).n_groups;
+            let n_chosen = self.ranking.choose_groups(&self.tree, query, n_groups)?;
+            self.group_ends.push(n_chosen);
+        }
+        Some(self.group_ends[last_stage])
+    }
+
     /// Runs the next stage. Returns `false` if it needs pages that are not loaded.
     fn run_stage(&mut self, query: &CodeQuery) -> bool {
-        let (stage, n_before) = (self.stage(self.next_stage_leaves()), self.ranked.len());
-        let is_missing = |group| self.tree.group(group).is_none();
-        if self.ranking.choose_groups(stage.n_groups).any(is_missing) {
+        let Some(n_chosen) = self.choose_groups(query, self.n_stages) else {
+            return false;
+        };
+        if !self.ranking.missing_groups(&self.tree, n_chosen).is_empty() {
             return false;
         }
+        let stage = self.stage(self.n_stages);
+        let n_before = self.ranked.len();
         self.ranking
-            .advance(&*self.tree, query, stage, &mut self.ranked);
-        self.stage_leaves = stage.n_ranked;
+            .rank_leaves(&self.tree, query, (stage, n_chosen), &mut self.ranked);
+        self.n_stages += 1;
         if let Some(earlier_leaves) = &self.earlier_leaves {
             let is_repeated = |probe: &mut Probe| earlier_leaves.binary_search(&probe.leaf).is_ok();
             self.ranked
@@ -132,8 +157,4 @@ impl Probes {
         }
         true
     }
-}
-
-fn start_ranking(tree: &Tree, query: &CodeQuery) -> Ranking {
-    Ranking::new(&tree.mean_codes, &tree.group_biases, query)
 }

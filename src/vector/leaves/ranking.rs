@@ -1,12 +1,20 @@
 //! The order in which one query probes leaves, computed in stages as far as it is needed.
 //!
-//! The means of the groups select the groups to scan, the scan codes select centroids, and their finer codes order them.
+//! The means of the branches select the branches to scan. Those select groups, and the groups select leaves (`level_ranking.rs`).
 
-use super::centroids::Centroids;
+use super::level_ranking::{Level, LevelRanking, Near};
+use super::tree::{Page, Tree};
 use crate::clustering::cutoff::SortKey;
 use crate::clustering::select;
-use crate::kernel::{self, prefetch};
-use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits};
+use crate::kernel;
+use crate::rabitq::{BLOCK_ROWS, CodeQuery};
+
+/// The scanned branches hold at least this many groups, and so many more for each group that is chosen. A branch is so wide that its
+/// mean says little, and the best groups of a query lie in many branches.
+const SCANNED_MEANS_BASE: usize = 3_072;
+const SCANNED_MEANS_PER_GROUP: usize = 16;
+/// Means that are scored by their finer codes for each group that is chosen.
+const SCORED_MEANS_PER_GROUP: usize = 2;
 
 /// A leaf to probe.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -27,206 +35,171 @@ pub(super) struct Stage {
     pub(super) n_ranked: usize,
 }
 
-/// Centroids in groups of 64, as a ranking reads them.
-pub(super) trait Groups {
-    fn n_leaves(&self) -> usize;
-    fn scan_block(&self, group: usize) -> &[u8];
-    /// The code and the bias of a leaf's centroid.
-    fn centroid(&self, leaf: usize) -> (&[u8], &f32);
+/// The means of the groups, whose finer codes are around zero.
+struct GroupMeans<'a> {
+    tree: &'a Tree,
+    query_norm_squared: f32,
 }
 
-impl Groups for Centroids {
-    fn n_leaves(&self) -> usize {
-        self.len()
+impl Level for GroupMeans<'_> {
+    #[inline]
+    fn scan_block(&self, branch: usize) -> &[u8] {
+        self.tree.mean_block(branch)
     }
 
+    #[inline]
+    fn point(&self, branch: usize, position: usize) -> (&[u8], &f32) {
+        self.tree.group_mean(branch, position)
+    }
+
+    #[inline]
+    fn centre_distance(&self, _: f32) -> f32 {
+        self.query_norm_squared
+    }
+}
+
+/// The centroids of the leaves, whose finer codes are around the mean of their group.
+struct LeafCentroids<'a>(&'a Tree);
+
+impl Level for LeafCentroids<'_> {
     #[inline]
     fn scan_block(&self, group: usize) -> &[u8] {
-        self.scan_block(group)
+        &self.0.centroids(group).scan
     }
 
     #[inline]
-    fn centroid(&self, leaf: usize) -> (&[u8], &f32) {
-        (self.code(leaf), &self.biases[leaf])
+    fn point(&self, group: usize, position: usize) -> (&[u8], &f32) {
+        let centroids = self.0.centroids(group);
+        (centroids.code(position), &centroids.biases[position])
+    }
+
+    #[inline]
+    fn centre_distance(&self, mean_distance: f32) -> f32 {
+        mean_distance
     }
 }
 
-/// The state of one query's ranking.
+/// The state of one query's ranking in one tree.
 #[derive(Debug)]
 pub(super) struct Ranking {
-    /// Squared distance of the query from the mean of each group.
-    mean_distances: Vec<f32>,
-    /// The groups that are scanned, followed by those that the next stage will scan.
-    chosen_groups: Vec<SortKey>,
-    /// In the order of storage, which the processor prefetches.
-    other_groups: Vec<SortKey>,
-    /// For each scanned group, the estimated keys of its centroids; infinite once scored.
-    estimates: Vec<[f32; BLOCK_ROWS]>,
-    /// The centroids that are scored by their finer codes.
-    scored: Vec<Probe>,
-    /// The keys of those that are not yet ranked, numbered by their position in `scored`.
-    unranked: Vec<SortKey>,
+    query_norm_squared: f32,
+    /// Squared distance of the query from the mean of each branch.
+    branch_distances: Vec<f32>,
+    /// The branches that are not chosen yet.
+    other_branches: Vec<SortKey>,
+    /// Ranks the groups in the chosen branches.
+    groups: LevelRanking,
+    /// Ranks the leaves in the chosen groups.
+    leaves: LevelRanking,
 }
 
 impl Ranking {
-    /// Starts a ranking from the code of each group's mean, and the mean of its biases.
-    pub(super) fn new(mean_codes: &[u8], group_biases: &[f32], query: &CodeQuery) -> Self {
-        let norm_squared = kernel::norm_squared(query.placed());
-        let codes = mean_codes.chunks_exact(RowCodeBits::Eight.row_bytes(query.placed().len()));
-        let mean_distances: Vec<f32> = codes
-            .map(|code| query.distance(code, norm_squared).max(0.0))
-            .collect();
-        let keys = mean_distances.iter().zip(group_biases).zip(0..);
+    pub(super) fn new(tree: &Tree, query: &CodeQuery) -> Self {
+        let query_norm_squared = kernel::norm_squared(query.placed());
+        let distance_and_key = |branch: usize| {
+            let (code, bias) = tree.branch_mean(branch);
+            let distance = query.distance(code, query_norm_squared).max(0.0);
+            (distance, SortKey::new(distance + bias, branch as u32))
+        };
+        let (branch_distances, other_branches) =
+            (0..tree.n_branches()).map(distance_and_key).unzip();
         Self {
-            chosen_groups: Vec::new(),
-            other_groups: keys
-                .map(|((distance, bias), group)| SortKey::new(distance + bias, group))
-                .collect(),
-            mean_distances,
-            estimates: Vec::new(),
-            scored: Vec::new(),
-            unranked: Vec::new(),
+            query_norm_squared,
+            branch_distances,
+            other_branches,
+            groups: LevelRanking::default(),
+            leaves: LevelRanking::default(),
         }
     }
 
-    /// Chooses further groups, until the nearest `count` are chosen. Returns those that are still to be scanned.
-    pub(super) fn choose_groups(&mut self, count: usize) -> impl ExactSizeIterator<Item = u32> {
-        let n_new = count
-            .saturating_sub(self.chosen_groups.len())
-            .min(self.other_groups.len());
-        if n_new > 0 {
-            self.chosen_groups
-                .extend(select::take_smallest(&mut self.other_groups, n_new));
-        }
-        self.chosen_groups[self.estimates.len()..]
-            .iter()
-            .map(|group| group.number())
+    /// Ranks leaves in a single stage, best first. The tree has all its pages.
+    pub(super) fn nearest_leaves(tree: &Tree, query: &CodeQuery, stage: Stage) -> Vec<Probe> {
+        let mut ranking = Self::new(tree, query);
+        let n_chosen = ranking.choose_groups(tree, query, stage.n_groups);
+        let n_chosen = n_chosen.expect("the tree has all its pages");
+        let mut probes = Vec::new();
+        ranking.rank_leaves(tree, query, (stage, n_chosen), &mut probes);
+        probes
     }
 
-    /// Like [`Self::choose_groups`], but changes nothing.
-    pub(super) fn upcoming_groups(&self, count: usize) -> impl Iterator<Item = u32> {
-        let n_new = count.saturating_sub(self.chosen_groups.len());
-        let new_groups = select::take_smallest(&mut self.other_groups.clone(), n_new);
-        let chosen_groups = self.chosen_groups[self.estimates.len()..].iter().copied();
-        chosen_groups.chain(new_groups).map(SortKey::number)
-    }
-
-    /// Appends the leaves that a stage adds to the ranking, best first.
-    pub(super) fn advance(
+    /// Chooses further groups, until about `n_groups` are chosen. Returns their number; `None` while a branch is not loaded.
+    pub(super) fn choose_groups(
         &mut self,
-        centroids: &impl Groups,
+        tree: &Tree,
         query: &CodeQuery,
-        stage: Stage,
-        probes: &mut Vec<Probe>,
-    ) {
-        self.scan(centroids, query, stage.n_groups);
-        let n_ranked = self.scored.len() - self.unranked.len();
-        let n_to_score = stage.n_scored.saturating_sub(self.scored.len());
-        if n_to_score > 0 {
-            let mut leaves = self.take_best_estimates(n_to_score);
-            // Only damaged codes give padding an estimate.
-            leaves.retain(|leaf| (*leaf as usize) < centroids.n_leaves());
-            self.score(centroids, query, &leaves);
+        n_groups: usize,
+    ) -> Option<usize> {
+        let n_new = self.count_new_branches(tree, n_groups);
+        let new_branches = select::take_smallest(&mut self.other_branches, n_new).into_iter();
+        self.groups.nodes.extend(new_branches.map(|key| Near {
+            number: key.number(),
+            distance: self.branch_distances[key.number() as usize],
+        }));
+        let n_branches = self.groups.nodes.len();
+        let mut branches = self.groups.unscanned(n_branches).iter();
+        if !branches.all(|branch| tree.is_loaded(Page::Branch(branch.number))) {
+            return None;
         }
-        let count = stage.n_ranked.saturating_sub(n_ranked);
-        let ranked = select::sorted(select::take_smallest(&mut self.unranked, count)).into_iter();
-        probes.extend(ranked.map(|key| self.scored[key.number() as usize]));
-    }
-
-    /// Scans further groups, until the nearest `count` are scanned.
-    fn scan(&mut self, centroids: &impl Groups, query: &CodeQuery, count: usize) {
-        let (n_scanned, n_new) = (self.estimates.len(), self.choose_groups(count).len());
-        self.estimates.resize(n_scanned + n_new, [0.0; BLOCK_ROWS]);
-        let new_groups = &self.chosen_groups[n_scanned..];
-        let block = |group: &SortKey| centroids.scan_block(group.number() as usize);
-        for (position, estimates) in self.estimates[n_scanned..].iter_mut().enumerate() {
-            let group = &new_groups[position];
-            let next_group = new_groups.get(position + 1).unwrap_or(group);
-            let distance = self.mean_distances[group.number() as usize];
-            query.scan(block(group), block(next_group), distance, 0.0, estimates);
-            kernel::vectorized(
-                #[inline(always)]
-                || {
-                    estimates
-                        .iter_mut()
-                        .for_each(|estimate| *estimate += distance)
-                },
-            );
-        }
-    }
-
-    /// Removes the best estimates, at least `count` if there are as many, and returns their leaves.
-    fn take_best_estimates(&mut self, count: usize) -> Vec<u32> {
-        let limit = self.limit(count);
-        let mut leaves = Vec::with_capacity(count + count / 2);
-        for (group, estimates) in self.chosen_groups.iter().zip(&mut self.estimates) {
-            for position in kernel::ones(kernel::at_most(estimates, limit)) {
-                estimates[position] = f32::INFINITY;
-                leaves.push(group.number() * BLOCK_ROWS as u32 + position as u32);
-            }
-        }
-        leaves
-    }
-
-    /// A finite number that `count` estimates or slightly more do not exceed.
-    ///
-    /// Selects among the minima of sets of estimates, which is several times faster than among all. There are enough sets
-    /// that few hold two of the best.
-    fn limit(&self, count: usize) -> f32 {
-        let width = (3 * count)
-            .div_ceil(BLOCK_ROWS)
-            .min(self.estimates.len())
-            .max(1);
-        let mut minima = vec![f32::MAX; width * BLOCK_ROWS];
-        kernel::vectorized(
-            #[inline(always)]
-            || {
-                for estimates in self.estimates.as_flattened().chunks(minima.len()) {
-                    for (minimum, estimate) in minima.iter_mut().zip(estimates) {
-                        *minimum = std::hint::select_unpredictable(
-                            *estimate < *minimum,
-                            *estimate,
-                            *minimum,
-                        );
-                    }
-                }
-            },
-        );
-        if count > minima.len() {
-            return f32::MAX;
-        }
-        select::nth_smallest(minima, count)
-    }
-
-    fn score(&mut self, centroids: &impl Groups, query: &CodeQuery, leaves: &[u32]) {
-        const PREFETCH_AHEAD: usize = 8;
-        let prefetch_leaf = |leaf: &u32| {
-            let (code, bias) = centroids.centroid(*leaf as usize);
-            prefetch(code);
-            prefetch(std::slice::from_ref(bias));
+        let means = GroupMeans {
+            tree,
+            query_norm_squared: self.query_norm_squared,
         };
-        leaves.iter().take(PREFETCH_AHEAD).for_each(prefetch_leaf);
-        let product = |(index, leaf): (usize, &u32)| {
-            if let Some(upcoming_leaf) = leaves.get(index + PREFETCH_AHEAD) {
-                prefetch_leaf(upcoming_leaf);
-            }
-            query.centred_product(centroids.centroid(*leaf as usize).0)
-        };
-        let products: Vec<i64> = leaves.iter().enumerate().map(product).collect();
-        self.scored.reserve(leaves.len());
-        self.unranked.reserve(leaves.len());
-        for (leaf, product) in leaves.iter().zip(products) {
-            let leaf_index = *leaf as usize;
-            let mean_distance = self.mean_distances[leaf_index / BLOCK_ROWS];
-            let (code, bias) = centroids.centroid(leaf_index);
-            let estimate = query.estimate_from(code, product, mean_distance);
-            let key = estimate.distance + bias;
-            self.unranked
-                .push(SortKey::new(key, self.scored.len() as u32));
-            self.scored.push(Probe {
-                leaf: *leaf,
-                centroid_distance: estimate.distance.max(0.0),
+        self.groups
+            .advance(&means, query, n_branches, SCORED_MEANS_PER_GROUP * n_groups);
+        // Not sorted: the processor prefetches in the order of storage.
+        for key in self.groups.take(n_groups) {
+            let mean = self.groups.point(key);
+            let first_group = tree.first_group(mean.number as usize / BLOCK_ROWS);
+            self.leaves.nodes.push(Near {
+                number: first_group + mean.number % BLOCK_ROWS as u32,
+                ..mean
             });
         }
+        Some(self.leaves.nodes.len())
+    }
+
+    /// The branches that must be loaded so that `n_groups` can be chosen.
+    pub(super) fn missing_branches(&self, tree: &Tree, n_groups: usize) -> Vec<Page> {
+        let n_new = self.count_new_branches(tree, n_groups);
+        let new_branches = select::take_smallest(&mut self.other_branches.clone(), n_new);
+        let chosen_branches = self.groups.unscanned(self.groups.nodes.len()).iter();
+        let numbers = chosen_branches
+            .map(|branch| branch.number)
+            .chain(new_branches.into_iter().map(SortKey::number));
+        let pages = numbers.map(Page::Branch);
+        pages.filter(|page| !tree.is_loaded(*page)).collect()
+    }
+
+    /// The pages that must be loaded so that the first `n_chosen` groups can be scanned.
+    pub(super) fn missing_groups(&self, tree: &Tree, n_chosen: usize) -> Vec<Page> {
+        let groups = self.leaves.unscanned(n_chosen).iter();
+        let pages = groups.map(|group| Page::Group(group.number));
+        pages.filter(|page| !tree.is_loaded(*page)).collect()
+    }
+
+    /// Appends the leaves that a stage adds to the ranking, best first. The stage has the first `n_chosen` groups, which are loaded.
+    pub(super) fn rank_leaves(
+        &mut self,
+        tree: &Tree,
+        query: &CodeQuery,
+        (stage, n_chosen): (Stage, usize),
+        probes: &mut Vec<Probe>,
+    ) {
+        self.leaves
+            .advance(&LeafCentroids(tree), query, n_chosen, stage.n_scored);
+        let keys = select::sorted(self.leaves.take(stage.n_ranked)).into_iter();
+        let centroids = keys.map(|key| self.leaves.point(key));
+        probes.extend(centroids.map(|centroid| Probe {
+            leaf: centroid.number,
+            centroid_distance: centroid.distance,
+        }));
+    }
+
+    /// The further branches to scan in order to choose `n_groups`.
+    fn count_new_branches(&self, tree: &Tree, n_groups: usize) -> usize {
+        let n_all_means = tree.groups().max(1) as usize;
+        let n_means = (SCANNED_MEANS_BASE + SCANNED_MEANS_PER_GROUP * n_groups).min(n_all_means);
+        let n_branches = (n_means * tree.n_branches()).div_ceil(n_all_means);
+        n_branches.saturating_sub(self.groups.nodes.len())
     }
 }

@@ -160,7 +160,7 @@ pub fn step(code: &[u8]) -> f32 {
 }
 
 /// Decodes a row code into `residual`, `[padded_dims]`.
-pub(super) fn decode(code: &[u8], residual: &mut [f32]) {
+pub(crate) fn decode(code: &[u8], residual: &mut [f32]) {
     let (levels, _, multiply) = split_row_code(code);
     let factor = -0.5 * multiply;
     if levels.len() == residual.len() {

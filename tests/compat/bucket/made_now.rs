@@ -39,6 +39,12 @@ fn new_bucket_at_format_level_5_has_no_vector_index_and_matches_the_golden_respo
 }
 
 #[test]
+fn new_bucket_at_format_level_15_matches_the_golden_responses() {
+    let bucket = Folder::of(&block(Golden::make(15)).objects);
+    block(Golden::read("v18").answers_as_written(&bucket, "made now at level 15"));
+}
+
+#[test]
 fn new_bucket_at_format_level_14_matches_the_golden_responses() {
     let bucket = Folder::of(&block(Golden::make(14)).objects);
     block(Golden::read("v16").answers_as_written(&bucket, "made now at level 14"));

@@ -9,6 +9,8 @@ use super::story::{Step, flush, query, step, write};
 const NAME: &str = "partitioned";
 /// The index of this namespace has three partitions.
 pub(super) const PARTITION_ROWS: u64 = 256;
+/// So from format level 16, its root lists only the branches.
+pub(super) const ROOT_PARTITIONS_MAX: usize = 2;
 
 /// Five rows surround each point, far from all others, so approximate search finds exactly those. 520 are enough for codes.
 fn vector(row: u64) -> Value {

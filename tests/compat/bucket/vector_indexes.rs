@@ -37,7 +37,8 @@ fn golden_bucket_is_searched_by_its_vector_index_through_a_row_map() {
 
 #[test]
 fn golden_vector_index_with_a_directory_is_converted_to_a_tree_and_answers_as_before() {
-    for version in versions_from("v8") {
+    // Later releases write only trees.
+    for version in versions_from("v8").take_while(|version| *version != "v19") {
         let mut golden = Golden::read(version);
         let query = indexed::nearest(10, 4);
         golden
@@ -70,6 +71,22 @@ fn golden_vector_index_with_a_directory_is_converted_to_a_tree_and_answers_as_be
             assert_eq!(bucket.faults().await, Vec::<String>::new(), "{version}");
         });
         assert_eq!(count_directories(), 0, "{version}");
+    }
+}
+
+#[test]
+fn golden_bucket_has_a_root_that_lists_branches_from_format_level_16() {
+    for version in versions_from("v18") {
+        let objects = Golden::read(version).objects;
+        let is_root_of_branches = |(key, bytes): (&String, &Vec<u8>)| {
+            // The level is at this offset of the envelope.
+            identify(key, bytes).is_ok_and(|kind| kind == "root") && bytes[10] == 16
+        };
+        assert_eq!(
+            objects.iter().any(is_root_of_branches),
+            version != "v18",
+            "{version}"
+        );
     }
 }
 

@@ -130,6 +130,7 @@ impl Server {
             vector_index: VectorIndexOptions {
                 min_rows: indexed::MIN_ROWS,
                 partition_rows: super::partitioned::PARTITION_ROWS,
+                root_partitions_max: super::partitioned::ROOT_PARTITIONS_MAX,
                 ..VectorIndexOptions::default()
             },
             ..EngineOptions::default()

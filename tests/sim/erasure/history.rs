@@ -96,6 +96,7 @@ impl Cluster {
             options.erasure_deadline = self.deadline;
             (options.vector_index.min_rows, options.vector_index.quiet_ms) = (2, 50);
             options.vector_index.partition_rows = self.partition_rows;
+            options.vector_index.root_partitions_max = usize::from(self.partition_rows > 2);
         };
         Node::start_with(
             &self.world,

@@ -24,6 +24,7 @@ const SETTLE_MS: u64 = 600_000;
 fn scale_down(options: &mut EngineOptions) {
     options.vector_index.min_rows = 100;
     options.vector_index.partition_rows = 150;
+    options.vector_index.root_partitions_max = 3;
     options.compaction.policy.target_rows = 100;
 }
 
@@ -148,21 +149,28 @@ fn shards_scan_their_leaves_and_find_the_rows_of_one_server_also_after_losing_a_
 }
 
 #[test]
+fn death_of_either_indexer_at_each_task_of_a_build_loses_nothing_and_leaves_no_garbage() {
+    kill_at_each_task(0);
+}
+
+#[test]
 fn death_of_either_indexer_at_each_task_of_an_append_loses_nothing_and_leaves_no_garbage() {
+    kill_at_each_task(400);
+}
+
+fn kill_at_each_task(n_indexed: u64) {
     for victim in [1, 2] {
-        let survives = |n_done: &u64| in_virtual_time(kill_after(victim, *n_done));
+        let survives = |n_done: &u64| in_virtual_time(kill_after(n_indexed, victim, *n_done));
         let n_kills = (0..).take_while(|n_done| !survives(n_done)).count();
         assert!(n_kills >= 8, "only {n_kills} steps");
     }
 }
 
-/// Kills an indexer once so many tasks of an append are done. Returns whether the append ended before that.
-async fn kill_after(victim: usize, n_done: u64) -> bool {
-    let (servers, case) = (
-        start(n_done, &[ServerRole::Query, Indexer, Indexer], scale_down).await,
-        format!("{victim} after {n_done}"),
-    );
-    let mut samples = add_rows(&servers, 0..400, 100).await;
+/// Kills an indexer once so many tasks are done for the rows that follow `n_indexed`. Returns whether they had their index before that.
+async fn kill_after(n_indexed: u64, victim: usize, n_done: u64) -> bool {
+    let servers = start(n_done, &[ServerRole::Query, Indexer, Indexer], scale_down).await;
+    let case = format!("{victim} after {n_done}");
+    let mut samples = add_rows(&servers, 0..n_indexed, 100).await;
     sleep_ms(30_000).await;
     let sum = |count: fn(&Node) -> u64| {
         servers
@@ -171,14 +179,17 @@ async fn kill_after(victim: usize, n_done: u64) -> bool {
             .map(|node: &Arc<Node>| count(node))
             .sum::<u64>()
     };
-    let n_appends = || sum(|node| node.metrics.index_build.appends_total.get());
+    let n_covered = || sum(|node| node.metrics.index_build.rows_total.get());
+    let n_covered_before = n_covered();
     let n_before = sum(n_tasks);
-    assert!(n_before > 0, "{case}");
-    samples.extend(add_rows(&servers, 400..600, 100).await);
-    while sum(n_tasks) < n_before + n_done && n_appends() == 0 {
+    assert_eq!(n_before > 0, n_indexed > 0, "{case}");
+    samples.extend(add_rows(&servers, n_indexed..600, 100).await);
+    while sum(n_tasks) < n_before + n_done && n_covered() == n_covered_before {
         sleep_ms(1).await;
     }
-    let has_ended = n_appends() > 0;
+    let has_ended = n_covered() > n_covered_before;
+    let n_appends = sum(|node| node.metrics.index_build.appends_total.get());
+    assert_eq!(n_appends > 0, has_ended && n_indexed > 0, "{case}");
     servers.nodes[victim].crash(&servers.world);
     for _ in 0..4 {
         assert_finds_each(&servers.nodes[0], &samples, &case).await;

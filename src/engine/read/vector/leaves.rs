@@ -25,7 +25,7 @@ use crate::segment::{
 };
 use crate::store::cache::{Admission, BlockCache};
 use crate::telemetry::Span;
-use crate::vector::leaves::{JointSearch, LeafData, Step};
+use crate::vector::leaves::{JointSearch, LeafData, Page, Step};
 
 /// Nearly every search probes a typical one's leaves divided by this.
 const CERTAIN_PROBES_DIVISOR: usize = 8;
@@ -88,8 +88,8 @@ enum Pause {
     FarFilter,
     /// The next round would exceed the bytes that the scan was given.
     OverBudget,
-    /// The next round needs the pages of these groups of each index.
-    Pages(Vec<Vec<u32>>),
+    /// The next round needs these pages of each index.
+    Pages(Vec<Vec<Page>>),
     /// The next round needs these leaves of each index.
     Missing(Vec<MissingLeaves>),
 }
@@ -320,7 +320,7 @@ async fn complete(
             Pause::FarFilter if gives_way() => return Ok((scan, false)),
             Pause::FarFilter => scan.filter_watch = None,
             Pause::OverBudget => is_inline = false,
-            Pause::Pages(groups) => Box::pin(scan.load_pages(groups)).await?,
+            Pause::Pages(pages) => Box::pin(scan.load_pages(pages)).await?,
             Pause::Missing(leaves) => Box::pin(scan.fetch(leaves, spread)).await?,
         }
     }
@@ -338,7 +338,7 @@ impl RunningSearch {
                 return Pause::FarFilter;
             }
             let round = match step {
-                Step::Load(groups) => return Pause::Pages(groups),
+                Step::Load(pages) => return Pause::Pages(pages),
                 Step::Scan(round) => round,
             };
             let bytes_after_round = (self.indexes.iter().zip(&round))
@@ -368,13 +368,13 @@ impl RunningSearch {
     }
 
     /// Loads pages of each index, and from a remote store also those that rank the leaves which it will read ahead.
-    async fn load_pages(&mut self, missing_groups: Vec<Vec<u32>>) -> Result<()> {
+    async fn load_pages(&mut self, missing_pages: Vec<Vec<Page>>) -> Result<()> {
         let mut loads = Vec::new();
-        for (position, (index, mut groups)) in self.indexes.iter().zip(missing_groups).enumerate() {
-            if index.leaves.is_remote() && !groups.is_empty() {
-                groups.extend(index.read_ahead.pages(&mut self.search, position, 0));
+        for (position, (index, mut pages)) in self.indexes.iter().zip(missing_pages).enumerate() {
+            if index.leaves.is_remote() && !pages.is_empty() {
+                pages.extend(index.read_ahead.pages(&mut self.search, position, 0));
             }
-            loads.push(index.reader.load_pages(&index.leaves, groups));
+            loads.push(index.reader.load_pages(&index.leaves, pages));
         }
         try_join_all(loads).await.map(drop)
     }
@@ -509,11 +509,11 @@ impl ScannedIndex {
         to_read_ahead(&self.leaves, upcoming_leaves, self.read_ahead.max_bytes)
     }
 
-    /// Reads leaves, and meanwhile the pages of some groups.
+    /// Reads leaves, and meanwhile some pages.
     async fn read(
         &mut self,
         leaves: Vec<u32>,
-        groups: Vec<u32>,
+        pages: Vec<Page>,
         shared_scan: Option<SharedScan<'_>>,
     ) -> Result<()> {
         let read_leaves = async {
@@ -523,7 +523,7 @@ impl ScannedIndex {
             }
         };
         let (leaf_bytes, ()) =
-            try_join(read_leaves, self.reader.load_pages(&self.leaves, groups)).await?;
+            try_join(read_leaves, self.reader.load_pages(&self.leaves, pages)).await?;
         self.pending_leaves.extend(leaf_bytes);
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! its searches differ fortyfold. So a short first trip shows how far this search will go, and the next fetches that much.
 
 use super::plan::IndexProbe;
-use crate::vector::leaves::{JointSearch, Tree};
+use crate::vector::leaves::{JointSearch, Page, Tree};
 
 /// Maximum bytes of leaves that are read ahead at a time in the only index of a search.
 const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
@@ -60,13 +60,13 @@ impl ReadAhead {
         (factor * n_least as f64) as usize - n_at_hand
     }
 
-    /// The groups whose pages are missing to rank those leaves.
+    /// The next pages to load in order to rank those leaves.
     pub(super) fn pages(
         self,
         search: &mut JointSearch,
         position: usize,
         n_held: usize,
-    ) -> Vec<u32> {
+    ) -> Vec<Page> {
         let n_leaves = n_held + self.leaves(search, position, n_held);
         search.upcoming_pages(position, n_leaves)
     }

@@ -15,7 +15,7 @@ use crate::runtime::allocator::use_huge_pages;
 use crate::store::StoreKind;
 use crate::store::cache::{Admission, BlockCache, CachedFile, ReadRule, SummedPiece};
 use crate::types::{DistanceMetric, ObjectRef};
-use crate::vector::leaves::{PageLocation, Tree};
+use crate::vector::leaves::{Page, PageLocation, Tree};
 
 /// Bytes per read, and reads in flight, when all leaves are read; few, to leave permits for queries.
 const RUN_BYTES: u64 = 4 << 20;
@@ -131,15 +131,9 @@ impl Leaves {
         let Some(root) = TreeRoot::decode(index, metric, dims, root_bytes)? else {
             return Ok(None);
         };
-        for group in 0..root.tree.groups() {
-            let PageLocation {
-                partition, range, ..
-            } = root.tree.locate(group);
-            if let Some(bytes) = page_bytes.get(partition) {
-                let page = &bytes[range.start as usize..range.end as usize];
-                let outcome = root.tree.load(group, page);
-                outcome.map_err(|error| in_object(error, &index.pages()[partition].path))?;
-            }
+        for (partition, (bytes, file)) in page_bytes.iter().zip(index.pages()).enumerate() {
+            let outcome = root.tree.load_partition(partition, bytes);
+            outcome.map_err(|error| in_object(error, &file.path))?;
         }
         let page_files = index
             .pages()
@@ -202,46 +196,44 @@ impl Leaves {
         absent_leaves.count() as f64 / sample.count().max(1) as f64
     }
 
-    /// Loads the pages of those groups that lack them. Errors: `Corrupted` naming the file; from the cache. Cancel safe.
-    pub(super) async fn load_pages(&self, mut groups: Vec<u32>) -> Result<()> {
-        let tree = self.tree();
-        groups.retain(|group| tree.group(*group).is_none());
-        groups.sort_unstable();
-        groups.dedup();
-        for groups in groups.chunks(PAGES_PER_READ) {
-            let mut loads = Vec::new();
-            for same_file in
-                groups.chunk_by(|a, b| tree.locate(*a).partition == tree.locate(*b).partition)
-            {
-                loads.push(self.load_pages_of_file(tree, same_file));
+    /// Loads the missing ones among some pages. Groups whose branches are missing too take a second round of reads.
+    ///
+    /// Errors: `Corrupted` naming the file; from the cache. Cancel safe.
+    pub(super) async fn load_pages(&self, wanted: &[Page]) -> Result<()> {
+        loop {
+            let missing = self.tree().locate_missing(wanted);
+            if missing.is_empty() {
+                return Ok(());
             }
-            try_join_all(loads).await?;
+            for pages in missing.chunks(PAGES_PER_READ) {
+                let mut loads = Vec::new();
+                for same_file in pages.chunk_by(|a, b| a.1.partition == b.1.partition) {
+                    loads.push(self.load_pages_of_file(same_file));
+                }
+                try_join_all(loads).await?;
+            }
         }
-        Ok(())
     }
 
-    async fn load_pages_of_file(&self, tree: &Tree, groups: &[u32]) -> Result<()> {
-        let file = &self.page_files[tree.locate(groups[0]).partition];
-        let piece = |group: &u32| {
-            let location = tree.locate(*group);
-            SummedPiece {
-                range: location.range,
-                checksum: location.checksum,
-            }
+    async fn load_pages_of_file(&self, pages: &[(Page, PageLocation)]) -> Result<()> {
+        let file = &self.page_files[pages[0].1.partition];
+        let piece = |(_, location): &(Page, PageLocation)| SummedPiece {
+            range: location.range.clone(),
+            checksum: location.checksum,
         };
-        let pieces: Vec<SummedPiece> = groups.iter().map(piece).collect();
+        let pieces: Vec<SummedPiece> = pages.iter().map(piece).collect();
         let cache = &self.files.cache;
         let total_bytes = self.page_files.iter().map(|file| file.bytes).sum();
         let rule = cache.rule().for_set(total_bytes);
         // The tree keeps them in memory.
-        let pages = cache
+        let page_bytes = cache
             .read_summed(rule, file, &pieces, Admission::Spare)
             .await?;
-        let mut pages = groups.iter().zip(pages);
-        pages.try_for_each(|(group, page)| {
-            tree.load(*group, &page)
-                .map_err(|error| in_object(error, &file.path))
-        })
+        for ((page, _), bytes) in pages.iter().zip(page_bytes) {
+            let outcome = self.tree().load(*page, &bytes);
+            outcome.map_err(|error| in_object(error, &file.path))?;
+        }
+        Ok(())
     }
 
     /// Reads distinct leaves whose pages are loaded, and returns those that are not empty, ascending.

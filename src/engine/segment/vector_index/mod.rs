@@ -24,6 +24,7 @@ use crate::runtime::ComputePool;
 use crate::store::cache::{Admission, BlockCache, CachedFile, ReadRule, Shortcuts};
 use crate::store::{Bucket, StoreKind, read_verified};
 use crate::types::{AttrId, AttributeType, DistanceMetric, ObjectRef};
+use crate::vector::leaves::Page;
 
 pub use self::addresses::{Addresses, MemberRows};
 pub use self::leaves::{Leaves, ResidentLeaves};
@@ -312,16 +313,16 @@ impl VectorIndexReader {
     pub async fn open_all_pages(&self) -> Result<Option<Arc<Leaves>>> {
         let leaves = self.open_leaves().await?;
         if let Some(leaves) = &leaves {
-            self.load_pages(leaves, (0..leaves.tree().groups()).collect())
+            self.load_pages(leaves, leaves.tree().group_pages().collect())
                 .await?;
         }
         Ok(leaves)
     }
 
-    /// Loads the pages of some groups into its `leaves`. Errors: as `open`. Cancel safe.
-    pub async fn load_pages(&self, leaves: &Arc<Leaves>, groups: Vec<u32>) -> Result<()> {
+    /// Loads some pages into its `leaves`. Errors: as `open`. Cancel safe.
+    pub async fn load_pages(&self, leaves: &Arc<Leaves>, pages: Vec<Page>) -> Result<()> {
         let charged_bytes = self.charged_bytes(leaves);
-        leaves.load_pages(groups).await?;
+        leaves.load_pages(&pages).await?;
         if self.charged_bytes(leaves) > charged_bytes {
             self.cache_tree(Some(Arc::clone(leaves)));
         }
@@ -411,8 +412,8 @@ impl VectorIndexReader {
         let IndexStorage { cache, compute, .. } = &self.0.storage;
         let n_bytes = leaves.tree().leaf_bytes();
         if n_bytes <= cache.codes_room_bytes() && self.resident_leaves().is_none() {
-            let all_groups = 0..leaves.tree().groups();
-            self.load_pages(&leaves, all_groups.collect()).await?;
+            let all_pages = leaves.tree().group_pages();
+            self.load_pages(&leaves, all_pages.collect()).await?;
             let resident = Arc::new(leaves.read_all(compute, admission).await?);
             cache.keep_codes(&self.leaves_key(), resident, n_bytes);
         }

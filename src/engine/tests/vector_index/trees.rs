@@ -5,9 +5,11 @@ use crate::engine::LoadIndexing;
 
 const PARTITION_ROWS: u64 = 200;
 
+/// Options for trees of several partitions, whose roots list only the branches.
 fn in_partitions() -> EngineOptions {
     let mut options = manual();
     options.vector_index.partition_rows = PARTITION_ROWS;
+    options.vector_index.root_partitions_max = 0;
     options
 }
 
@@ -37,9 +39,11 @@ async fn due_for_an_append() -> Arc<dyn Bucket> {
 
 #[tokio::test(start_paused = true)]
 async fn tree_keeps_every_row_through_appends_deletes_and_merges_and_leaves_no_working_file() {
-    for build_bytes in [512 << 20, 48 << 10] {
+    // The least memory holds only a few partitions of centroids at a time.
+    for (build_bytes, root_partitions_max) in [(512 << 20, 32), (512 << 20, 0), (48 << 10, 0)] {
         let (bucket, mut options) = (memory(), in_partitions());
         options.vector_index.build_bytes = build_bytes;
+        options.vector_index.root_partitions_max = root_partitions_max;
         let engine = server(&bucket, 1, options);
         load(&engine, 900).await;
         build(&engine).await;
@@ -58,7 +62,8 @@ async fn tree_keeps_every_row_through_appends_deletes_and_merges_and_leaves_no_w
                 .compact(&name(), round % 2 == 0)
                 .await
                 .expect("a build");
-            let case = format!("{build_bytes} bytes, round {round}");
+            let case =
+                format!("{build_bytes} bytes, {root_partitions_max} in the root, round {round}");
             assert!(partitions(&*state(&engine).await).1 > 1, "{case}");
             appends.push(engine.shared.metrics.index_build.appends_total.get());
             let cold_engine = server(&bucket, 2 + round, manual());
@@ -68,6 +73,55 @@ async fn tree_keeps_every_row_through_appends_deletes_and_merges_and_leaves_no_w
         }
         assert_eq!(appends, [1, 2, 3, 4, 5, 6, 6, 7]);
         assert_no_garbage(&engine, &bucket, "grown").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn append_writes_the_root_that_its_format_level_allows_whatever_the_base_has() {
+    let bucket = due_for_an_append().await;
+    for (round, (format_level, index_level)) in (0..).zip([(15, 11), (16, 16), (15, 11)]) {
+        let options = EngineOptions {
+            format_level,
+            ..in_partitions()
+        };
+        let engine = server(&bucket, 2 + round, options);
+        add_segment(&engine, 1_050 + 100 * round..1_150 + 100 * round).await;
+        build(&engine).await;
+        let case = format!("round {round}");
+        assert_eq!(
+            engine.shared.metrics.index_build.appends_total.get(),
+            1,
+            "{case}"
+        );
+        assert_eq!(
+            state(&engine).await.vector_indexes()[0].level(),
+            index_level,
+            "{case}"
+        );
+        engine.finish().await;
+        let cold_engine = server(&bucket, 10 + round, manual());
+        assert_finds_each(&cold_engine, &[0, 899, 1_149 + 100 * round], &case).await;
+        assert_matches_exact(&cold_engine, &case).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_to_the_page_of_a_branch_alone_gives_right_answers_and_a_new_tree() {
+    let origin = due_for_an_append().await;
+    let old_state = state(&server(&origin, 2, manual())).await;
+    for file in old_state.vector_indexes()[0].pages() {
+        let bucket = copied(&origin).await;
+        let object = bucket.get(&file.path).await.expect("it answers");
+        let mut bytes = object.into_bytes().expect("it exists").to_vec();
+        // Within the mean of the first group.
+        bytes[30] ^= 0x10;
+        bucket.put(&file.path, bytes.into()).await.expect("a put");
+        let engine = server(&bucket, 3, automatic());
+        assert_matches_exact(&engine, &file.path).await;
+        sleep_ms(SETTLED_MS).await;
+        assert!(!named_files(&*state(&engine).await).contains(&file.path));
+        assert_eq!(engine.shared.metrics.index_build.repairs_total.get(), 1);
+        assert_no_garbage(&engine, &bucket, &file.path).await;
     }
 }
 

@@ -3,7 +3,9 @@
 //! A query misses a row's leaf when it lies in the direction of the row's residual. A spill therefore prefers a leaf where the
 //! residual is orthogonal to the earlier ones (SOAR, Sun et al. 2023).
 
+use crate::error::Result;
 use crate::kernel::distance_squared;
+use crate::leaves::bytes::{Reader, put_words};
 use crate::leaves::ranking::{Probe, Stage};
 
 /// Maximum number of leaves that a row is spilled to.
@@ -12,13 +14,10 @@ pub(super) const MAX_SPILLS: usize = 3;
 const GROUPS_PER_ROOT: usize = 5;
 /// Leaves that are scored for a row, and the nearest of them that are candidates for its spills.
 const SCORED_LEAVES: usize = 48;
-const CANDIDATE_LEAVES: usize = 20;
+pub(super) const CANDIDATE_LEAVES: usize = 20;
 /// The weight of a residual's squared projection on an earlier one, relative to its squared length.
 const PROJECTION_WEIGHT: f32 = 3.0;
 
-/// The bits of a leaf's number in an [`Assignment`], and of a spill with its cost.
-pub(super) const LEAF_BITS: usize = 20;
-const SPILL_BITS: usize = LEAF_BITS + u16::BITS as usize;
 /// The cost of a spill that is not offered.
 const UNUSED: u16 = u16::MAX;
 
@@ -32,7 +31,7 @@ pub(super) fn candidate_stage(n_groups: usize) -> Stage {
 }
 
 /// A further leaf for a row.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Spill {
     pub(super) leaf: u32,
     /// The lower, the more the spill is worth.
@@ -50,14 +49,23 @@ impl Spill {
     }
 }
 
-/// The leaves that suit a row: the primary one, then each spill. They are packed, since a calibration stores them for many rows.
+/// The leaves that suit a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Assignment(u128);
+pub(super) struct Assignment {
+    pub(super) primary: u32,
+    spills: [Spill; MAX_SPILLS],
+}
 
 impl Assignment {
     /// Assigns a row to a single leaf.
     pub(super) fn without_spills(primary: u32) -> Self {
-        Self(u128::MAX << LEAF_BITS | u128::from(primary))
+        Self {
+            primary,
+            spills: [Spill {
+                leaf: 0,
+                cost: UNUSED,
+            }; MAX_SPILLS],
+        }
     }
 
     /// Assigns a row to some of its nearest leaves. `centroid` gives the point and the bias of the one at a position.
@@ -90,44 +98,31 @@ impl Assignment {
             (loss, previous) = candidates.swap_remove(best_position);
             // A spill pays if it is nearly as good as the primary leaf, and the more the worse that is.
             let cost = loss / primary_loss / primary_loss.sqrt();
-            assignment.set_spill(number, Spill::new(probes[previous].leaf, cost));
+            assignment.spills[number] = Spill::new(probes[previous].leaf, cost);
         }
         assignment
     }
 
-    pub(super) fn to_bytes(self) -> [u8; 16] {
-        self.0.to_le_bytes()
+    pub(super) fn put(self, bytes: &mut Vec<u8>) {
+        put_words(bytes, [self.primary]);
+        for spill in self.spills {
+            put_words(bytes, [spill.leaf, spill.cost.into()]);
+        }
     }
 
-    pub(super) fn from_bytes(bytes: [u8; 16]) -> Self {
-        Self(u128::from_le_bytes(bytes))
-    }
-
-    fn set_spill(&mut self, position: usize, spill: Spill) {
-        let shift = LEAF_BITS + position * SPILL_BITS;
-        let bits = u128::from(spill.cost) << LEAF_BITS | u128::from(spill.leaf);
-        self.0 = self.0 & !(((1 << SPILL_BITS) - 1) << shift) | bits << shift;
-    }
-
-    pub(super) fn primary(self) -> u32 {
-        lowest_leaf(self.0)
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self> {
+        let mut assignment = Self::without_spills(reader.read_u32()?);
+        for spill in &mut assignment.spills {
+            spill.leaf = reader.read_u32()?;
+            spill.cost = reader.read_u32()? as u16;
+        }
+        Ok(assignment)
     }
 
     /// The spills that the row offers.
     pub(super) fn spills(self) -> impl Iterator<Item = Spill> {
-        let spills = (0..MAX_SPILLS).map(move |position| {
-            let bits = self.0 >> (LEAF_BITS + position * SPILL_BITS);
-            Spill {
-                leaf: lowest_leaf(bits),
-                cost: (bits >> LEAF_BITS) as u16,
-            }
-        });
-        spills.filter(|spill| spill.cost != UNUSED)
+        self.spills.into_iter().filter(|spill| spill.cost != UNUSED)
     }
-}
-
-fn lowest_leaf(bits: u128) -> u32 {
-    bits as u32 & ((1 << LEAF_BITS) - 1)
 }
 
 /// The squared length of a row's residual in one leaf, projected on its residual in another.
@@ -143,19 +138,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packed_assignment_keeps_every_leaf_and_the_order_of_costs() {
-        let last_leaf = (1 << LEAF_BITS) - 1;
-        let mut assignment = Assignment::without_spills(last_leaf);
+    fn stored_assignment_keeps_every_leaf_and_the_order_of_costs() {
+        let mut assignment = Assignment::without_spills(u32::MAX);
         assert_eq!(assignment.spills().count(), 0);
-        let spills = [(0, 0.0), (last_leaf, 1e-20), (7, f32::MAX)];
-        for (position, (leaf, cost)) in spills.into_iter().enumerate() {
-            assignment.set_spill(position, Spill::new(leaf, cost));
-        }
-        let leaves = |row: Assignment| Vec::from_iter(row.spills().map(|spill| spill.leaf));
-        assert_eq!(assignment.primary(), last_leaf);
-        assert_eq!(leaves(assignment), [0, last_leaf, 7]);
+        assignment.spills =
+            [(0, 0.0), (u32::MAX, 1e-20), (7, f32::MAX)].map(|(leaf, cost)| Spill::new(leaf, cost));
         assert!(assignment.spills().is_sorted_by(|a, b| a.cost < b.cost));
-        assignment.set_spill(1, Spill::new(5, f32::INFINITY));
-        assert_eq!(leaves(assignment), [0, 7]);
+        let mut bytes = Vec::new();
+        assignment.put(&mut bytes);
+        let decoded = Assignment::read(&mut Reader(&bytes)).expect("an assignment");
+        assert_eq!(decoded, assignment);
+        assignment.spills[1] = Spill::new(5, f32::INFINITY);
+        assert!(assignment.spills().map(|spill| spill.leaf).eq([0, 7]));
     }
 }

@@ -1,25 +1,25 @@
-//! The first half of a round: ranks all centroids for each row, and writes records for the partitions of those that it chooses.
+//! The first half of a round: ranks the centroids for each row, and writes records for the partitions of those that it chooses.
 //!
 //! A record begins with the `u32` number of its leaf within the partition. In training, a 4-bit code of the row around the leaf's
 //! centroid follows; in the last round, an [entry](super::entries).
+//!
+//! The nearest centroids of a row may lie in any partition. If they do not all fit in memory, rows wait in a batch while one slice of the
+//! centroids after another passes by.
 
 use std::sync::Arc;
 
-use super::assign::{Assignment, candidate_stage};
-use super::bias::spreads;
+use super::assign::{Assignment, CANDIDATE_LEAVES, candidate_stage};
 use super::calibration::Calibration;
-use super::clustering::SPREAD_BIAS;
 use super::entries::{PRIMARY_COST, put_record};
 use super::plan::{Round, TreePlan};
+use super::row_centroids::{Candidate, RowCentroids};
 use crate::leaves::bytes::put_words;
-use crate::leaves::centroids::Centroids;
-use crate::leaves::ranking::{Groups, Probe, Ranking, Stage};
-use crate::leaves::tree::Group;
-use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, ScanEncoder, decode_point, snap};
+use crate::leaves::ranking::{Probe, Stage};
+use crate::rabitq::{RowCodeBits, ScanEncoder, snap};
 
-/// Rows that are processed together. Few at first, when every row is still a neighbour of every pilot.
-const MIN_BATCH_ROWS: usize = 128;
-const MAX_BATCH_ROWS: usize = 1_024;
+/// Rows that are compared with the pilots together. Few at first, when every row is still a neighbour of every pilot.
+const COMPARED_ROWS_MIN: usize = 128;
+const COMPARED_ROWS_MAX: usize = 1_024;
 /// In training, the groups that are scanned for a row, in square roots of their number, and the leaves that are then scored.
 const TRAINING_GROUPS_PER_ROOT: usize = 2;
 const TRAINING_SCORED_LEAVES: usize = 12;
@@ -29,79 +29,122 @@ const TRAINING_SCORED_LEAVES: usize = 12;
 pub struct Assigner {
     plan: Arc<TreePlan>,
     round: Round,
-    centroids: RowCentroids,
+    batch: Batch,
     /// The first leaf of each partition.
     starts: Vec<u32>,
     records: Vec<Vec<u8>>,
     calibration: Calibration,
-    n_pushed: usize,
+    n_filled: usize,
 }
 
-/// All centroids, with the biases by which rows rank them.
+/// The rows that have no records yet.
 #[derive(Debug, Default)]
-struct RowCentroids {
-    groups: Vec<Centroids>,
-    mean_codes: Vec<u8>,
-    group_biases: Vec<f32>,
-    /// The decoded mean of each group.
-    means: Vec<Vec<f32>>,
+struct Batch {
+    rows: Vec<u32>,
+    /// `[rows, padded_dims]`
+    placed: Vec<f32>,
+    /// The best leaves of each row in the slices so far.
+    candidates: Vec<Vec<Candidate<'static>>>,
 }
 
 impl Assigner {
-    /// Starts a round with all centroids. The partitions begin at the ascending leaves `starts`; leaves before the first get no
-    /// records. In the last round, the last partition is the leaf of the outliers, which follows the groups.
-    pub fn new<'a>(
-        plan: Arc<TreePlan>,
-        round: Round,
-        groups: impl Iterator<Item = &'a Group>,
-        starts: Vec<u32>,
-    ) -> Self {
-        let mut centroids = RowCentroids::default();
-        groups.for_each(|group| centroids.add(&plan, &group.centroids));
+    /// Starts a round. The partitions begin at the ascending leaves `starts`; leaves before the first get no records. In the last
+    /// round, the last partition is the leaf of the outliers, which follows the groups.
+    pub fn new(plan: Arc<TreePlan>, round: Round, starts: Vec<u32>) -> Self {
         Self {
             calibration: Calibration::new(&plan),
             plan,
             round,
-            centroids,
+            batch: Batch::default(),
             records: vec![Vec::new(); starts.len()],
             starts,
-            n_pushed: 0,
+            n_filled: 0,
         }
     }
 
-    /// Takes rows: their distinct numbers, which searches return, and their finite `vectors`, `[rows, dims]`.
+    /// Adds rows to the batch: their distinct numbers, which searches return, and their finite `vectors`, `[rows, dims]`.
     ///
     /// # Panics
     /// If the lengths do not agree.
-    pub fn push(&mut self, mut rows: &[u32], mut vectors: &[f32]) {
-        let dims = self.plan.space.dims();
-        assert_eq!(vectors.len(), rows.len() * dims, "a vector for each row");
-        if self.round != Round::Fill {
-            for (row, vector) in rows.iter().zip(vectors.chunks_exact(dims)) {
-                if self.plan.takes(self.round, *row) {
-                    self.train(self.plan.space.place_all(vector));
-                }
+    pub fn push(&mut self, rows: &[u32], vectors: &[f32]) {
+        let space = &self.plan.space;
+        assert_eq!(
+            vectors.len(),
+            rows.len() * space.dims(),
+            "a vector for each row"
+        );
+        let batch = &mut self.batch;
+        for (row, vector) in rows.iter().zip(vectors.chunks_exact(space.dims())) {
+            if self.plan.takes(self.round, *row) {
+                let start = batch.placed.len();
+                batch.placed.resize(start + space.padded_dims(), 0.0);
+                space.place(vector, &mut batch.placed[start..]);
+                batch.rows.push(*row);
+                batch.candidates.push(Vec::new());
             }
-            return;
         }
-        while !rows.is_empty() {
-            let n_rows = self
-                .n_pushed
-                .clamp(MIN_BATCH_ROWS, MAX_BATCH_ROWS)
-                .min(rows.len());
-            let placed = self.plan.space.place_all(&vectors[..n_rows * dims]);
-            let points = rows
-                .iter()
-                .zip(placed.chunks_exact(self.plan.space.padded_dims()));
-            let mut scratch = Vec::new();
-            let assignments: Vec<Assignment> = points
-                .map(|(row, point)| self.fill(*row, point, &mut scratch))
-                .collect();
-            self.calibration
-                .add_rows(&self.plan, &rows[..n_rows], &placed, &assignments);
-            (rows, vectors) = (&rows[n_rows..], &vectors[n_rows * dims..]);
-            self.n_pushed += n_rows;
+    }
+
+    /// The most memory that the batch takes while slices pass by.
+    pub fn batch_bytes(&self) -> usize {
+        let n_candidates = match self.round {
+            Round::Fill => CANDIDATE_LEAVES,
+            _ => 1,
+        };
+        let candidate_bytes = n_candidates * Candidate::max_bytes(self.plan.space.padded_dims());
+        size_of::<f32>() * self.batch.placed.capacity() + self.batch.rows.len() * candidate_bytes
+    }
+
+    /// Ranks a slice of the centroids for the batch. The last slice goes to [`Self::write_batch`] instead.
+    pub fn compare_batch(&mut self, slice: &RowCentroids) {
+        let stage = self.stage(slice);
+        let points = self
+            .batch
+            .placed
+            .chunks_exact(self.plan.space.padded_dims());
+        for (placed, kept_candidates) in points.zip(&mut self.batch.candidates) {
+            let mut candidates = std::mem::take(kept_candidates);
+            slice.add_candidates(placed, stage, &mut candidates);
+            kept_candidates.reserve_exact(candidates.len());
+            kept_candidates.extend(candidates.into_iter().map(Candidate::into_owned));
         }
+    }
+
+    /// Ranks the last slice of the centroids for the batch, and writes the records of its rows.
+    pub fn write_batch(&mut self, last_slice: &RowCentroids) {
+        let batch = std::mem::take(&mut self.batch);
+        let stage = self.stage(last_slice);
+        let dims = self.plan.space.padded_dims();
+        let mut centroids = vec![0.0; stage.n_ranked * dims];
+        let mut mean = vec![0.0; dims];
+        let mut assignments = Vec::new();
+        let rows = batch.rows.iter().zip(batch.placed.chunks_exact(dims));
+        for ((row, placed), mut candidates) in rows.zip(batch.candidates) {
+            if self.plan.is_outlier(placed) {
+                candidates.clear();
+            } else {
+                last_slice.add_candidates(placed, stage, &mut candidates);
+            }
+            for (candidate, centroid) in candidates.iter().zip(centroids.chunks_exact_mut(dims)) {
+                candidate.decode(&mut mean, centroid);
+            }
+            match (self.round, candidates.first()) {
+                (Round::Fill, Some(_)) => {
+                    assignments.push(self.fill(*row, placed, &candidates, &centroids));
+                }
+                (Round::Fill, None) => {
+                    assignments.push(self.fill_outlier(*row, placed, last_slice))
+                }
+                (_, Some(nearest)) => self.train(placed, nearest.probe.leaf, &centroids),
+                (_, None) => {}
+            }
+        }
+        self.calibrate(&batch.rows, &batch.placed, &assignments);
+    }
+
+    /// The number of partitions that get records.
+    pub fn n_partitions(&self) -> usize {
+        self.starts.len()
     }
 
     /// The size of the records that are not yet taken.
@@ -132,46 +175,36 @@ impl Assigner {
         Some(&mut self.records[partition])
     }
 
-    fn train(&mut self, mut placed: Vec<f32>) {
-        if self.plan.is_outlier(&placed) {
-            return;
-        }
-        let stage = Stage {
-            n_groups: TRAINING_GROUPS_PER_ROOT * self.centroids.groups.len().isqrt(),
-            n_scored: TRAINING_SCORED_LEAVES,
-            n_ranked: 1,
-        };
-        let leaf = self.centroids.rank(&placed, stage)[0].leaf;
-        let mut centroid = vec![0.0; placed.len()];
-        self.centroids.decode(leaf, &mut centroid);
-        if let Some(records) = self.begin_record(leaf) {
-            snap(&centroid, &mut placed, RowCodeBits::Four, records);
+    fn stage(&self, slice: &RowCentroids) -> Stage {
+        match self.round {
+            Round::Fill => candidate_stage(slice.n_groups()),
+            _ => Stage {
+                n_groups: TRAINING_GROUPS_PER_ROOT * slice.n_groups().isqrt(),
+                n_scored: TRAINING_SCORED_LEAVES,
+                n_ranked: 1,
+            },
         }
     }
 
-    /// Writes the entries of a row. `points` is scratch space.
-    fn fill(&mut self, row: u32, placed: &[f32], points: &mut Vec<f32>) -> Assignment {
-        let (dims, centroids) = (placed.len(), &self.centroids);
-        let (assignment, leaves) = if self.plan.is_outlier(placed) {
-            let leaf = centroids.n_leaves() as u32;
-            points.clear();
-            points.resize(dims, 0.0);
-            (Assignment::without_spills(leaf), vec![leaf])
-        } else {
-            let probes = centroids.rank(placed, candidate_stage(centroids.groups.len()));
-            points.resize(probes.len() * dims, 0.0);
-            for (probe, point) in probes.iter().zip(points.chunks_exact_mut(dims)) {
-                centroids.decode(probe.leaf, point);
-            }
-            let candidate = |position: usize| {
-                let bias = *centroids.centroid(probes[position].leaf as usize).1;
-                (&points[position * dims..][..dims], bias)
-            };
-            (
-                Assignment::among(&probes, candidate),
-                probes.iter().map(|probe| probe.leaf).collect(),
-            )
-        };
+    fn train(&mut self, placed: &[f32], leaf: u32, centroid: &[f32]) {
+        if let Some(records) = self.begin_record(leaf) {
+            snap(centroid, &mut placed.to_vec(), RowCodeBits::Four, records);
+        }
+    }
+
+    /// Writes the entries of a row, given its candidates and their decoded centroids.
+    fn fill(
+        &mut self,
+        row: u32,
+        placed: &[f32],
+        candidates: &[Candidate<'_>],
+        centroids: &[f32],
+    ) -> Assignment {
+        let centroid = |position: usize| &centroids[position * placed.len()..][..placed.len()];
+        let probes: Vec<Probe> = candidates.iter().map(|candidate| candidate.probe).collect();
+        let assignment = Assignment::among(&probes, |position| {
+            (centroid(position), candidates[position].bias)
+        });
         // Without a base, the pilots have yet to choose the spills.
         let max_cost = if self.plan.has_base() {
             self.plan.tuning.max_spill_cost
@@ -180,67 +213,57 @@ impl Assigner {
         };
         let spills = assignment.spills().filter(|spill| spill.cost < max_cost);
         let spills = spills.map(|spill| (spill.leaf, spill.cost + 1));
-        let (mut encoder, offset) = (
-            ScanEncoder::new(placed),
-            self.plan.space.distance_offset(placed),
-        );
-        for (leaf, cost) in [(assignment.primary(), PRIMARY_COST)]
+        let leaves = [(assignment.primary, PRIMARY_COST)]
             .into_iter()
-            .chain(spills)
-        {
-            let position = leaves
-                .iter()
-                .position(|candidate| *candidate == leaf)
-                .unwrap_or(0);
-            if let Some(records) = self.begin_record(leaf) {
-                put_record(records, row, cost);
-                encoder.append(&points[position * dims..][..dims], placed, offset, records);
-            }
-        }
+            .chain(spills);
+        let entries = leaves.map(|(leaf, cost)| {
+            let position = probes.iter().position(|probe| probe.leaf == leaf);
+            (leaf, cost, centroid(position.unwrap_or(0)))
+        });
+        self.write_entries(row, placed, entries);
         assignment
     }
-}
 
-impl RowCentroids {
-    fn add(&mut self, plan: &TreePlan, stored: &Centroids) {
-        let spreads = spreads(&plan.space, plan.query_norm, stored).into_iter();
-        let biases = spreads.map(|spread| SPREAD_BIAS * spread).collect();
-        let group = stored.with_biases(biases);
-        self.mean_codes.extend(&group.mean_codes);
-        self.group_biases.extend(&group.group_biases);
-        self.means.push(group.group_mean(0));
-        self.groups.push(group);
+    /// Writes the entry of a row that has no near centroid.
+    fn fill_outlier(&mut self, row: u32, placed: &[f32], last_slice: &RowCentroids) -> Assignment {
+        let leaf = last_slice.end_leaf();
+        let zero = vec![0.0; placed.len()];
+        self.write_entries(row, placed, [(leaf, PRIMARY_COST, &zero[..])]);
+        Assignment::without_spills(leaf)
     }
 
-    fn rank(&self, placed: &[f32], stage: Stage) -> Vec<Probe> {
-        let (query, mut probes) = (CodeQuery::placed_at(placed.to_vec()), Vec::new());
-        Ranking::new(&self.mean_codes, &self.group_biases, &query).advance(
-            self,
-            &query,
-            stage,
-            &mut probes,
-        );
-        probes
+    /// Writes an entry for each leaf, which comes with its cost and its centroid.
+    fn write_entries<'a>(
+        &mut self,
+        row: u32,
+        placed: &'a [f32],
+        leaves: impl IntoIterator<Item = (u32, u16, &'a [f32])>,
+    ) {
+        let mut encoder = ScanEncoder::new(placed);
+        let offset = self.plan.space.distance_offset(placed);
+        for (leaf, cost, centroid) in leaves {
+            if let Some(records) = self.begin_record(leaf) {
+                put_record(records, row, cost);
+                encoder.append(centroid, placed, offset, records);
+            }
+        }
     }
 
-    fn decode(&self, leaf: u32, point: &mut [f32]) {
-        let leaf = leaf as usize;
-        decode_point(&self.means[leaf / BLOCK_ROWS], self.centroid(leaf).0, point);
-    }
-}
-
-impl Groups for RowCentroids {
-    fn n_leaves(&self) -> usize {
-        self.groups.len() * BLOCK_ROWS
-    }
-
-    #[inline]
-    fn scan_block(&self, group: usize) -> &[u8] {
-        &self.groups[group].scan
-    }
-
-    #[inline]
-    fn centroid(&self, leaf: usize) -> (&[u8], &f32) {
-        self.groups[leaf / BLOCK_ROWS].centroid(leaf % BLOCK_ROWS)
+    /// Shows the pilots the rows of a batch that have an assignment: all in the last round, and none before.
+    fn calibrate(&mut self, rows: &[u32], placed: &[f32], assignments: &[Assignment]) {
+        let dims = self.plan.space.padded_dims();
+        let mut start = 0;
+        while start < assignments.len() {
+            let n_rows = self.n_filled.clamp(COMPARED_ROWS_MIN, COMPARED_ROWS_MAX);
+            let end = assignments.len().min(start + n_rows);
+            self.calibration.add_rows(
+                &self.plan,
+                &rows[start..end],
+                &placed[start * dims..end * dims],
+                &assignments[start..end],
+            );
+            self.n_filled += end - start;
+            start = end;
+        }
     }
 }

@@ -1,6 +1,9 @@
 //! The choice of a new tree's spills and patience, from what the tasks of the last round have seen.
 
+use std::collections::HashMap;
 use std::sync::Arc;
+
+use foldhash::fast::FixedState;
 
 use super::assign::Assignment;
 use super::pilots::PilotNeighbours;
@@ -9,10 +12,12 @@ use super::replays::{Replays, SPILLS_PER_ROW, cheapest};
 use crate::error::Result;
 use crate::leaves::bytes::{Reader, corrupted, put_words};
 use crate::leaves::probes::Probes;
-use crate::leaves::tree::{Group, PilotChoices, StoredLeaf, Tree};
+use crate::leaves::stop::{CALIBRATED_K, witnesses};
+use crate::leaves::tree::{Page, PilotChoices, Tree};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, scaled_to};
 
-/// The leaves that are ranked for a pilot. A neighbour beyond them counts as never found.
+/// The fewest and the most leaves that are ranked for a pilot. A neighbour beyond them counts as never found.
+const MIN_RANKED_LEAVES: usize = 256;
 const MAX_RANKED_LEAVES: usize = 16_384;
 
 /// The nearest rows of each pilot with their leaves, and the number of offered spills of each cost.
@@ -63,7 +68,7 @@ impl Calibration {
         );
         for (pilot, distance, assignment) in self.neighbours.all() {
             put_words(&mut bytes, [pilot, distance.to_bits()]);
-            bytes.extend(assignment.to_bytes());
+            assignment.put(&mut bytes);
         }
         bytes
     }
@@ -78,7 +83,7 @@ impl Calibration {
         }
         while !reader.0.is_empty() {
             let (pilot, distance) = (reader.read_u32()?, f32::from_bits(reader.read_u32()?));
-            let assignment = Assignment::from_bytes(reader.read_bytes(1, 16)?.as_chunks().0[0]);
+            let assignment = Assignment::read(&mut reader)?;
             if !self.neighbours.offer(pilot, distance, assignment) {
                 return Err(corrupted(format!(
                     "a pilot of the plan, found number {pilot}"
@@ -88,53 +93,115 @@ impl Calibration {
         Ok(())
     }
 
-    /// Replays the searches of the pilots among all `groups`, and returns the plan with the spills that make them cheapest.
-    pub fn finish(self, plan: &TreePlan, groups: Vec<Group>) -> TreePlan {
-        let fields = plan.root_fields(plan.n_rows, StoredLeaf::default());
-        let index = Arc::new(Tree::of_groups(fields, groups));
-        let n_ranked = index.leaves().min(MAX_RANKED_LEAVES);
+    /// Ends the collection of rows.
+    pub fn into_searches(self, plan: Arc<TreePlan>) -> PilotSearches {
         let max_costs = SPILLS_PER_ROW.map(|spills| {
             leading_within(&self.offers_by_cost, spills * plan.n_rows as usize) as u16
         });
-        let mut first_ranks = max_costs.map(|_| Vec::new());
-        let mut rank_of = vec![0; index.leaves()];
-        for ((_, vector), neighbours) in plan.pilots.iter().zip(self.neighbours.into_nearest()) {
-            let query = CodeQuery::new(&plan.space, &scaled_to(plan.query_norm, vector));
-            // The outliers are probed first.
-            rank_of[..index.leaves() - 1].fill(u32::MAX);
-            for (probe, rank) in Probes::new(Arc::clone(&index), &query)
-                .first(&query, n_ranked)
-                .iter()
-                .zip(0..)
-            {
-                rank_of[probe.leaf as usize] = rank;
-            }
-            for (first_ranks, max_cost) in first_ranks.iter_mut().zip(max_costs) {
+        PilotSearches {
+            plan,
+            neighbours: self.neighbours.into_nearest(),
+            max_costs,
+            first_ranks: Default::default(),
+        }
+    }
+}
+
+/// The searches of the pilots among the new centroids, whose pages are loaded as for any search.
+#[derive(Debug)]
+pub struct PilotSearches {
+    plan: Arc<TreePlan>,
+    /// The neighbours of each pilot, nearest first.
+    neighbours: Vec<Vec<Assignment>>,
+    /// For each choice of spills, the cost from which a spill is refused.
+    max_costs: [u16; SPILLS_PER_ROW.len()],
+    /// For each choice, each pilot that has run and each of its neighbours, the rank of the first leaf that holds the neighbour.
+    first_ranks: [Vec<Vec<u32>>; SPILLS_PER_ROW.len()],
+}
+
+impl PilotSearches {
+    /// The number of pilots that have run.
+    pub fn n_done(&self) -> usize {
+        self.first_ranks[0].len()
+    }
+
+    /// Runs the next pilots in a [tree of the centroids](TreePlan::open_centroids). Returns the pages that a pilot lacks; none once
+    /// all have run.
+    pub fn run(&mut self, tree: &Arc<Tree>) -> Vec<Page> {
+        for pilot in self.n_done()..self.neighbours.len() {
+            let ranks = match self.rank_leaves(tree, pilot) {
+                Ok(ranks) => ranks,
+                Err(missing_pages) => return missing_pages,
+            };
+            for (first_ranks, max_cost) in self.first_ranks.iter_mut().zip(self.max_costs) {
                 let first_rank = |assignment: &Assignment| {
                     let spills = assignment.spills().filter(|spill| spill.cost < max_cost);
-                    let leaves = spills.map(|spill| spill.leaf).chain([assignment.primary()]);
-                    leaves
-                        .filter_map(|leaf| rank_of.get(leaf as usize).copied())
-                        .min()
+                    let leaves = spills.map(|spill| spill.leaf).chain([assignment.primary]);
+                    let ranks = leaves.filter_map(|leaf| ranks.get(&leaf).copied());
+                    ranks.min().unwrap_or(u32::MAX)
                 };
-                first_ranks.push(neighbours.iter().filter_map(first_rank).collect());
+                first_ranks.push(self.neighbours[pilot].iter().map(first_rank).collect());
             }
         }
+        Vec::new()
+    }
+
+    /// Ranks leaves until they hold all neighbours that the stop rule looks at. Returns the rank of each, or else the missing pages.
+    fn rank_leaves(
+        &self,
+        tree: &Arc<Tree>,
+        pilot: usize,
+    ) -> std::result::Result<HashMap<u32, u32, FixedState>, Vec<Page>> {
+        let plan = &self.plan;
+        let query = CodeQuery::new(
+            &plan.space,
+            &scaled_to(plan.query_norm, &plan.pilots[pilot].1),
+        );
+        let mut probes = Probes::new(Arc::clone(tree), &query);
+        let mut ranks = HashMap::default();
+        // The outliers are probed first.
+        ranks.insert(tree.outlier_leaf(), 0);
+        let mut n_ranked = MIN_RANKED_LEAVES;
+        loop {
+            let missing_pages = probes.missing_pages(&query, n_ranked);
+            if !missing_pages.is_empty() {
+                return Err(missing_pages);
+            }
+            let ranked = probes.first(&query, n_ranked).iter().zip(0..);
+            let new_probes = ranked.skip(ranks.len() - 1);
+            ranks.extend(new_probes.map(|(probe, rank)| (probe.leaf, rank)));
+            let mut witnesses = self.neighbours[pilot].iter().take(witnesses(CALIBRATED_K));
+            if n_ranked >= MAX_RANKED_LEAVES
+                || witnesses.all(|witness| ranks.contains_key(&witness.primary))
+            {
+                return Ok(ranks);
+            }
+            n_ranked *= 2;
+        }
+    }
+
+    /// Returns the plan with the spills that make the searches cheapest. All pilots have run in `tree`.
+    pub fn finish(self, tree: &Tree) -> TreePlan {
+        let plan = &*self.plan;
+        let n_ranked = tree.leaves().min(MAX_RANKED_LEAVES);
         let blocks_per_leaf = |spills: usize| {
             let n_entries = (1 + spills) as f32 * plan.n_rows as f32;
             // The last block of a leaf is rounded to the nearest if spills can be left out, and otherwise up.
             let padding = if spills == 0 { 0.5 } else { 0.0 };
-            (n_entries / (BLOCK_ROWS * index.n_ranked().max(1)) as f32 + padding).max(1.0)
+            (n_entries / (BLOCK_ROWS * tree.n_ranked().max(1)) as f32 + padding).max(1.0)
         };
-        let choices = (first_ranks.iter().zip(SPILLS_PER_ROW).zip(max_costs)).map(
-            |((ranks, spills), max_cost)| {
-                (
-                    Replays::new(ranks, n_ranked),
-                    blocks_per_leaf(spills),
-                    max_cost,
-                )
-            },
-        );
+        let choices = (self
+            .first_ranks
+            .iter()
+            .zip(SPILLS_PER_ROW)
+            .zip(self.max_costs))
+        .map(|((ranks, spills), max_cost)| {
+            (
+                Replays::new(ranks, n_ranked),
+                blocks_per_leaf(spills),
+                max_cost,
+            )
+        });
         let (max_spill_cost, patience) = cheapest(choices);
         TreePlan {
             tuning: PilotChoices {

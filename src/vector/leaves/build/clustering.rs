@@ -4,11 +4,8 @@ use crate::clustering::kmeans::{Lloyd, chosen_rows};
 use crate::kernel::distance_squared;
 use crate::leaves::centroids::Centroids;
 use crate::leaves::order::order;
-use crate::leaves::ranking::{Ranking, Stage};
-use crate::rabitq::{CodeQuery, RowCodeBits};
+use crate::rabitq::RowCodeBits;
 
-/// Parents that are scored to find the nearest.
-const SCORED_PARENTS: usize = 12;
 /// K-means iterations among the children of a parent.
 const CHILD_ITERATIONS: usize = 4;
 /// The bias of a leaf for its rows, in mean squared distances of its rows. A wide leaf has its centroid near the middle of the
@@ -23,29 +20,25 @@ pub(super) struct Clustering {
     /// All centroids as their codes decode, `[n, dims]`.
     points: Vec<f32>,
     pub(super) centroids: Centroids,
+    /// The rows that each centroid is the mean of.
+    pub(super) sizes: Vec<u32>,
 }
 
 impl Clustering {
-    /// Trains up to `count` centroids on a sample, `[n, dims]`, by exhaustive comparison. Returns the rows of each too.
-    pub(super) fn parents(
-        sample: &[f32],
-        dims: usize,
-        count: usize,
-        seed: u64,
-    ) -> (Self, Vec<usize>) {
+    /// Trains up to `count` centroids on a sample, `[n, dims]`, by exhaustive comparison.
+    pub(super) fn parents(sample: &[f32], dims: usize, count: usize, seed: u64) -> Self {
         let mut means = Means::default();
         train_children(sample, dims, count, seed, &mut means);
-        let parents = Self::new(means, dims);
-        let mut sizes = vec![0; parents.centroids.len()];
-        for row in sample.chunks_exact(dims) {
-            sizes[parents.nearest(row) as usize] += 1;
-        }
-        (parents, sizes)
+        Self::new(means, dims)
     }
 
     /// Orders and quantizes centroids.
     pub(super) fn new(unordered: Means, dims: usize) -> Self {
-        let Means { vectors, spreads } = unordered;
+        let Means {
+            vectors,
+            spreads,
+            sizes,
+        } = unordered;
         let order = order(&vectors, dims, 0);
         let means = Vec::from_iter(chosen_rows(&vectors, dims, &order)).concat();
         drop(vectors);
@@ -61,28 +54,17 @@ impl Clustering {
             points = means;
             centroids = Centroids::new(dims, RowCodeBits::Eight, &mut points, biases);
         }
-        Self { points, centroids }
+        Self {
+            points,
+            centroids,
+            sizes: order.iter().map(|leaf| sizes[*leaf as usize]).collect(),
+        }
     }
 
     /// Each centroid, with the mean squared distance of its rows.
     pub(super) fn points_and_spreads(&self) -> impl Iterator<Item = (&[f32], f32)> {
         let spreads = self.centroids.biases.iter().map(|bias| bias / SPREAD_BIAS);
         self.points.chunks_exact(self.centroids.dims).zip(spreads)
-    }
-
-    /// The nearest centroid of a placed row, found as a search finds it.
-    fn nearest(&self, placed: &[f32]) -> u32 {
-        let centroids = &self.centroids;
-        let stage = Stage {
-            n_groups: centroids.groups(),
-            n_scored: SCORED_PARENTS,
-            n_ranked: 1,
-        };
-        let query = CodeQuery::placed_at(placed.to_vec());
-        let mut ranking = Ranking::new(&centroids.mean_codes, &centroids.group_biases, &query);
-        let mut probes = Vec::new();
-        ranking.advance(centroids, &query, stage, &mut probes);
-        probes[0].leaf
     }
 }
 
@@ -115,6 +97,8 @@ pub(super) struct Means {
     vectors: Vec<f32>,
     /// The mean squared distance of the rows of each.
     spreads: Vec<f32>,
+    /// The number of those rows.
+    sizes: Vec<u32>,
 }
 
 impl Means {
@@ -179,6 +163,7 @@ impl Sums {
                     .extend(sum.iter().map(|sum| sum / spread.rows as f32));
                 let shift_squared = distance_squared(&means.vectors[start..], centroid);
                 means.spreads.push((spread.mean() - shift_squared).max(0.0));
+                means.sizes.push(spread.rows);
             }
         }
     }

@@ -7,7 +7,7 @@
 //! ```text
 //! let (plan, parents) = TreePlan::new(options, base, sample, n_partitions);
 //! Seed, Refine, Refine: assign all rows; train each partition
-//! Fill: assign all rows; calibration.finish(..); fill each partition, those of the base too
+//! Fill: assign all rows; replay the pilots; fill each partition, those of the base too
 //! plan.encode_root(..)
 //! ```
 //!
@@ -24,11 +24,13 @@ mod options;
 mod pilots;
 mod plan;
 mod replays;
+mod row_centroids;
 mod trainer;
 
 pub use self::assigner::Assigner;
-pub use self::calibration::Calibration;
+pub use self::calibration::{Calibration, PilotSearches};
 pub use self::entries::Entries;
 pub use self::options::BuildOptions;
 pub use self::plan::{Parents, Round, TreePlan};
+pub use self::row_centroids::RowCentroids;
 pub use self::trainer::Trainer;

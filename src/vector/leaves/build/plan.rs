@@ -12,7 +12,7 @@ use crate::ivf::build::space;
 use crate::kernel::{distance_squared, norm_squared};
 use crate::leaves::bytes::{Reader, put_space, put_words};
 use crate::leaves::stop::{CALIBRATED_MISS_RATES, Patience};
-use crate::leaves::tree::{Group, PilotChoices, RootFields, StoredLeaf, Tree};
+use crate::leaves::tree::{Group, PilotChoices, RootFields, RootKind, StoredLeaf, Tree};
 use crate::rabitq::Space;
 use crate::types::DistanceMetric;
 
@@ -151,9 +151,10 @@ impl TreePlan {
         let n_rows = sample.len() / dims;
         let count = count_parents(self.n_leaves as usize, n_partitions)
             .min(n_rows / ROWS_PER_PARENT.start());
-        let (clustering, sizes) = Clustering::parents(sample, dims, count.max(1), self.seed.into());
+        let clustering = Clustering::parents(sample, dims, count.max(1), self.seed.into());
         let (mut starts, mut n_before) = (Vec::new(), 0);
-        for (parent, size) in (0..).zip(sizes) {
+        for (parent, size) in (0..).zip(&clustering.sizes) {
+            let size = *size as usize;
             if (n_before + size / 2) * n_partitions >= starts.len() * n_rows
                 && starts.len() < n_partitions
             {
@@ -162,7 +163,7 @@ impl TreePlan {
             n_before += size;
         }
         Parents {
-            groups: self.groups(&clustering),
+            groups: self.groups(clustering),
             starts,
         }
     }
@@ -212,11 +213,14 @@ impl TreePlan {
     }
 
     /// Trained centroids as queries rank them.
-    pub(super) fn groups(&self, clustering: &Clustering) -> Vec<Group> {
+    pub(super) fn groups(&self, clustering: Clustering) -> Vec<Group> {
         let biases = clustering
             .points_and_spreads()
             .map(|(point, spread)| bias(&self.space, self.query_norm, point, spread));
-        Group::split(&clustering.centroids.with_biases(biases.collect()))
+        let biases = biases.collect();
+        let mut centroids = clustering.centroids;
+        centroids.set_biases(biases);
+        Group::split(&centroids)
     }
 
     /// The fields of the root of a tree of `n_rows`.
@@ -230,21 +234,23 @@ impl TreePlan {
         }
     }
 
-    /// Encodes the root of a tree of `n_rows`, given the [head](crate::leaves::partition_head) of each partition.
-    ///
-    /// Errors: `Corrupted` for an invalid head.
+    /// Opens a tree without leaves or pages, given the [part](RootKind::encode_part) of each partition. Errors: `Corrupted`.
+    pub fn open_centroids(&self, kind: RootKind, parts: &[Vec<u8>]) -> Result<Tree> {
+        let fields = self.root_fields(self.n_rows, StoredLeaf::default());
+        let root = fields.encode(parts);
+        Tree::from_root(kind, self.space.metric(), self.space.dims(), &root)
+    }
+
+    /// Encodes the root of a tree of `n_rows`, given the [part](RootKind::encode_part) of each partition. Errors: `Corrupted`.
     pub fn encode_root(
         &self,
+        kind: RootKind,
         n_rows: u32,
-        heads: &[Vec<u8>],
+        parts: &[Vec<u8>],
         outliers: StoredLeaf,
     ) -> Result<Vec<u8>> {
         let mut fields = self.root_fields(n_rows, outliers);
-        let tree = Tree::from_bytes(
-            self.space.metric(),
-            self.space.dims(),
-            &fields.encode(heads),
-        )?;
+        let tree = self.open_centroids(kind, parts)?;
         // Pilots would need all vectors of the base.
         if self.has_base() {
             let growth =
@@ -256,7 +262,7 @@ impl TreePlan {
                 .iter_mut()
                 .for_each(|patience| *patience *= growth);
         }
-        Ok(fields.encode(heads))
+        Ok(fields.encode(parts))
     }
 
     /// Encodes the plan, for the tasks of its build.

@@ -83,7 +83,7 @@ impl Trainer {
         drop(self.points);
         match means.is_empty() {
             true => Vec::new(),
-            false => plan.groups(&Clustering::new(means, dims)),
+            false => plan.groups(Clustering::new(means, dims)),
         }
     }
 }

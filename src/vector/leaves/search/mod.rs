@@ -15,7 +15,7 @@ use std::sync::Arc;
 use self::scan::IndexScan;
 use self::shortlist::Shortlist;
 use super::stop;
-use super::tree::Tree;
+use super::tree::{Page, Tree};
 use crate::ivf::SearchWork;
 use crate::rabitq::scaled_to;
 
@@ -49,8 +49,8 @@ pub struct JointSearch {
 /// The next thing that a search needs, for each of its indexes.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The groups whose pages must be [loaded](super::Tree::load).
-    Load(Vec<Vec<u32>>),
+    /// The pages that must be [loaded](super::Tree::load).
+    Load(Vec<Vec<Page>>),
     /// The leaves of a round, for [`JointSearch::scan`].
     Scan(Vec<Vec<u32>>),
 }
@@ -88,7 +88,7 @@ impl JointSearch {
             .widen(self.scans.iter().map(|scan| scan.work().codes).sum());
         let ends = self.round_ends();
         let scans = self.scans.iter_mut().zip(&ends);
-        let pages: Vec<Vec<u32>> = scans.map(|(scan, end)| scan.missing_pages(*end)).collect();
+        let pages: Vec<Vec<Page>> = scans.map(|(scan, end)| scan.missing_pages(*end)).collect();
         if !pages.iter().all(Vec::is_empty) {
             return Some(Step::Load(pages));
         }
@@ -183,8 +183,8 @@ impl JointSearch {
         self.scans[index].upcoming(count)
     }
 
-    /// The groups whose pages must be loaded so that [`Self::upcoming`] can name `count` leaves.
-    pub fn upcoming_pages(&mut self, index: usize, count: usize) -> Vec<u32> {
+    /// The next pages to load so that [`Self::upcoming`] can name `count` leaves.
+    pub fn upcoming_pages(&mut self, index: usize, count: usize) -> Vec<Page> {
         let scan = &mut self.scans[index];
         scan.missing_pages(scan.n_scanned.saturating_add(count))
     }

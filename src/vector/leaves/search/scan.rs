@@ -11,7 +11,7 @@ use crate::kernel::prefetch;
 use crate::leaves::block::block_bytes;
 use crate::leaves::probes::Probes;
 use crate::leaves::ranking::Probe;
-use crate::leaves::tree::Tree;
+use crate::leaves::tree::{Page, Tree};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery};
 
 /// The leaves that show how far apart the rows around a query lie.
@@ -53,8 +53,8 @@ impl IndexScan {
         }
     }
 
-    /// The groups whose pages must be loaded so that `end` leaves can be ranked.
-    pub(super) fn missing_pages(&mut self, end: usize) -> Vec<u32> {
+    /// The next pages to load so that `end` leaves can be ranked.
+    pub(super) fn missing_pages(&mut self, end: usize) -> Vec<Page> {
         self.probes.missing_pages(&self.query, end)
     }
 

@@ -4,7 +4,7 @@ use super::{TestIndex, texts};
 use crate::error::{ErrorKind, Result};
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::leaves::bytes::put_words;
-use crate::leaves::{JointSearch, Tree};
+use crate::leaves::{JointSearch, RootKind, Tree};
 use crate::types::DistanceMetric::DotProduct;
 
 const DIMS: usize = 8;
@@ -61,9 +61,9 @@ fn search(tree: Arc<Tree>, leaves: &[u8]) -> Vec<(usize, u32)> {
     search.finish()
 }
 
-fn open(root: &[u8], page: &[u8]) -> Result<Tree> {
-    let tree = Tree::from_bytes(DotProduct, DIMS, root)?;
-    tree.load(0, page).map(|()| tree)
+fn open(kind: RootKind, root: &[u8], partition: &[u8]) -> Result<Tree> {
+    let tree = Tree::from_root(kind, DotProduct, DIMS, root)?;
+    tree.load_partition(0, partition).map(|()| tree)
 }
 
 #[test]
@@ -100,10 +100,24 @@ fn no_damaged_byte_makes_a_search_panic_or_loop() {
     };
     let directories = damaged_copies(directory(&stored.tree));
     let trees = directories.map(|bytes| Tree::from_directory(DotProduct, DIMS, &bytes));
-    let trees =
-        trees.chain(damaged_copies(stored.root.clone()).map(|root| open(&root, stored.page(0))));
-    let trees =
-        trees.chain(damaged_copies(stored.page(0).to_vec()).map(|page| open(&stored.root, &page)));
+    let partition = &stored.partitions[0];
+    let part = |kind: RootKind| {
+        kind.encode_part(&stored.tree.space, partition, |_| 0)
+            .expect("a part")
+    };
+    let fields = stored
+        .root
+        .strip_suffix(&part(RootKind::Branches)[..])
+        .expect("one part");
+    let roots = [RootKind::Groups, RootKind::Branches]
+        .into_iter()
+        .flat_map(|kind| {
+            damaged_copies([fields, &part(kind)].concat())
+                .map(move |root| open(kind, &root, partition))
+        });
+    let pages = damaged_copies(partition.clone())
+        .map(|bytes| open(RootKind::Branches, &stored.root, &bytes));
+    let trees = trees.chain(roots).chain(pages);
     for tree in trees.flatten() {
         search(Arc::new(tree), &stored.leaves);
     }

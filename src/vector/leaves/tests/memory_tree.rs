@@ -4,14 +4,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::leaves::{
-    Assigner, BuildOptions, Calibration, Entries, Group, Round, StoredLeaf, Trainer, Tree,
-    TreePlan, encode_partition, partition_head,
+    Assigner, BuildOptions, Calibration, Entries, Group, Page, RootKind, Round, RowCentroids,
+    StoredLeaf, Trainer, Tree, TreePlan, encode_partition,
 };
 
 const GROUP_LEAVES: usize = 64;
+const BATCH_ROWS: usize = 4_096;
 
 /// The stored bytes of a tree, and the tree with all its pages.
 pub(crate) struct MemoryTree {
+    /// A root that lists the branches.
     pub(crate) root: Vec<u8>,
     pub(crate) partitions: Vec<Vec<u8>>,
     pub(crate) leaves: Vec<u8>,
@@ -32,6 +34,8 @@ struct Build<'a> {
     rows: &'a [u32],
     vectors: &'a [f32],
     base: Option<Base<'a>>,
+    /// The most groups of a slice.
+    slice_groups: usize,
 }
 
 impl MemoryTree {
@@ -55,6 +59,7 @@ impl MemoryTree {
             rows,
             vectors,
             base,
+            slice_groups: options.memory_bytes / (3 * GROUP_LEAVES * options.dims),
         };
         let base_groups = base_tree.map(|tree| {
             Vec::from_iter((0..tree.groups()).filter_map(|group| tree.group(group).cloned()))
@@ -74,23 +79,37 @@ impl MemoryTree {
     pub(crate) fn leaf(&self, leaf: u32) -> &[u8] {
         slice(&self.leaves, self.tree.range(leaf))
     }
-
-    pub(crate) fn page(&self, group: u32) -> &[u8] {
-        let location = self.tree.locate(group);
-        slice(&self.partitions[location.partition], location.range)
-    }
 }
 
 impl Build<'_> {
     /// The records of each partition, and the share in the calibration.
-    fn assign<'g>(
+    fn assign(
         &self,
         round: Round,
-        groups: impl Iterator<Item = &'g Group>,
+        partitions: &[Vec<Group>],
         starts: &[u32],
     ) -> (Vec<Vec<u8>>, Option<Vec<u8>>) {
-        let mut assigner = Assigner::new(Arc::clone(&self.plan), round, groups, starts.to_vec());
-        assigner.push(self.rows, self.vectors);
+        let n_groups: usize = partitions.iter().map(Vec::len).sum();
+        let slice_partitions = self.slice_groups * partitions.len() / n_groups;
+        let mut slices = Vec::<RowCentroids>::new();
+        for partitions in partitions.chunks(slice_partitions.max(1)) {
+            let first_leaf = slices.last().map_or(0, RowCentroids::end_leaf);
+            slices.push(RowCentroids::new(
+                &self.plan,
+                first_leaf,
+                partitions.to_vec(),
+            ));
+        }
+        let (last_slice, earlier_slices) = slices.split_last().expect("a slice");
+        let mut assigner = Assigner::new(Arc::clone(&self.plan), round, starts.to_vec());
+        let vectors = self.vectors.chunks(BATCH_ROWS * self.plan.space().dims());
+        for (rows, vectors) in self.rows.chunks(BATCH_ROWS).zip(vectors) {
+            assigner.push(rows, vectors);
+            for slice in earlier_slices {
+                assigner.compare_batch(slice);
+            }
+            assigner.write_batch(last_slice);
+        }
         (assigner.take_records(), assigner.finish())
     }
 
@@ -107,7 +126,7 @@ impl Build<'_> {
     }
 
     fn seed(&self, parents: &[Group], starts: &[u32]) -> Vec<Vec<Group>> {
-        let (records, _) = self.assign(Round::Seed, parents.iter(), starts);
+        let (records, _) = self.assign(Round::Seed, &[parents.to_vec()], starts);
         let seed_partition = |(partition, records): (usize, &Vec<u8>)| {
             let next_start = starts.get(partition + 1);
             let end = next_start.map_or(GROUP_LEAVES * parents.len(), |start| *start as usize);
@@ -131,7 +150,7 @@ impl Build<'_> {
         }
         let all_partitions = [base, partitions].concat();
         let starts = &bounds(&all_partitions)[base.len()..all_partitions.len()];
-        let (records, _) = self.assign(Round::Refine, all_partitions.iter().flatten(), starts);
+        let (records, _) = self.assign(Round::Refine, &all_partitions, starts);
         let refine_partition = |(groups, records): (&Vec<Group>, Vec<u8>)| {
             self.train(
                 Round::Refine,
@@ -149,11 +168,9 @@ impl Build<'_> {
 
     fn fill(&mut self, options: BuildOptions, partitions: Vec<Vec<Group>>) -> MemoryTree {
         let starts = bounds(&partitions);
-        let (records, share) = self.assign(Round::Fill, partitions.iter().flatten(), &starts);
+        let (records, share) = self.assign(Round::Fill, &partitions, &starts);
         if let Some(share) = share {
-            let mut calibration = Calibration::new(&self.plan);
-            calibration.add(&share).expect("a share");
-            self.plan = Arc::new(calibration.finish(&self.plan, partitions.concat()));
+            self.plan = Arc::new(self.calibrate(&share, &partitions));
         }
         let (leaves, stored_leaves) = self.write_leaves(&starts, records);
         let (group_leaves, outliers) = stored_leaves.as_chunks::<GROUP_LEAVES>();
@@ -164,28 +181,53 @@ impl Build<'_> {
             encode_partition(&groups, |_| 0)
         };
         let partitions = Vec::from_iter(partitions.into_iter().map(encode));
-        let head = |bytes: &Vec<u8>| {
-            partition_head(self.plan.space(), bytes)
-                .expect("a head")
-                .to_vec()
-        };
-        let heads = Vec::from_iter(partitions.iter().map(head));
         let n_rows = options.rows + self.base.map_or(0, |base| base.n_kept);
         let root = self
             .plan
-            .encode_root(n_rows, &heads, outliers[0])
+            .encode_root(
+                RootKind::Branches,
+                n_rows,
+                &self.root_parts(&partitions),
+                outliers[0],
+            )
             .expect("a root");
-        let tree = Tree::from_bytes(options.metric, options.dims, &root).expect("a tree");
-        let stored = MemoryTree {
+        let tree = Tree::from_root(RootKind::Branches, options.metric, options.dims, &root);
+        let tree = tree.expect("a tree");
+        for (number, bytes) in partitions.iter().enumerate() {
+            tree.load_partition(number, bytes).expect("its pages");
+        }
+        MemoryTree {
             root,
             partitions,
             leaves,
             tree: Arc::new(tree),
-        };
-        for group in 0..stored.tree.groups() {
-            stored.tree.load(group, stored.page(group)).expect("a page");
         }
-        stored
+    }
+
+    fn root_parts(&self, partitions: &[Vec<u8>]) -> Vec<Vec<u8>> {
+        let part =
+            |bytes: &Vec<u8>| RootKind::Branches.encode_part(self.plan.space(), bytes, |_| 0);
+        partitions
+            .iter()
+            .map(|bytes| part(bytes).expect("a part"))
+            .collect()
+    }
+
+    fn calibrate(&self, share: &[u8], partitions: &[Vec<Group>]) -> TreePlan {
+        let mut calibration = Calibration::new(&self.plan);
+        calibration.add(share).expect("a share");
+        let partitions = Vec::from_iter(
+            partitions
+                .iter()
+                .map(|groups| encode_partition(groups, |_| 0)),
+        );
+        let tree = self
+            .plan
+            .open_centroids(RootKind::Branches, &self.root_parts(&partitions));
+        let tree = Arc::new(tree.expect("a tree"));
+        let mut searches = calibration.into_searches(Arc::clone(&self.plan));
+        while load(&tree, &partitions, &searches.run(&tree)) > 0 {}
+        searches.finish(&tree)
     }
 
     /// Writes the leaves of each partition, and last that of the outliers.
@@ -222,6 +264,20 @@ fn bounds(partitions: &[Vec<Group>]) -> Vec<u32> {
         bounds.push(bounds[bounds.len() - 1] + (GROUP_LEAVES * groups.len()) as u32);
         bounds
     })
+}
+
+/// Loads pages, and the branches that they need. Returns the number of both.
+pub(crate) fn load(tree: &Tree, partitions: &[Vec<u8>], pages: &[Page]) -> usize {
+    let load_next = || {
+        let missing = tree.locate_missing(pages);
+        for (page, location) in &missing {
+            let bytes = slice(&partitions[location.partition], location.range.clone());
+            tree.load(*page, bytes).expect("a page");
+        }
+        missing.len()
+    };
+    // The branches, and then their groups.
+    load_next() + load_next()
 }
 
 fn slice(bytes: &[u8], range: Range<u64>) -> &[u8] {

@@ -1,6 +1,7 @@
 //! Tests of the leaf index against exact search, on seeded data.
 
 mod append;
+mod branches;
 mod build;
 mod damage;
 mod filters;
@@ -60,6 +61,7 @@ fn options(metric: DistanceMetric, vectors: &[f32], dims: usize) -> BuildOptions
         rows: (vectors.len() / dims) as u32,
         seed: 1,
         memory_bytes: 64 << 20,
+        max_leaves: 1 << 30,
     }
 }
 

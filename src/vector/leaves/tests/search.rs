@@ -48,7 +48,7 @@ fn recall_holds_on_random_data_and_with_few_probes_on_clustered_data() {
 #[test]
 fn recall_holds_if_thousands_of_rows_are_within_the_error_of_their_codes() {
     let noise = TestIndex::new(Cosine, Numbers(1).take(80_000 * 128), 128);
-    let outcome = noise.ten_nearest(&Numbers(2).take(100 * 128));
+    let outcome = noise.ten_nearest(&Numbers(2).take(400 * 128));
     assert!(outcome.recall >= 0.975, "{outcome:?}");
     assert!(noise.tree().is_unselective());
     let clumped = TestIndex::new(Cosine, clumps(80_000, DIMS, 1), DIMS);

@@ -1,13 +1,18 @@
 //! Trees: built in partitions, grown, and searched through their pages.
 
 use super::*;
-use crate::leaves::Step;
+use crate::leaves::{Page, RootKind, Step};
 
 const DIMS: usize = 32;
 
 /// A tree without any page.
 fn open(index: &TestIndex) -> Arc<Tree> {
-    let tree = Tree::from_bytes(index.options.metric, DIMS, &index.stored.root);
+    let tree = Tree::from_root(
+        RootKind::Branches,
+        index.options.metric,
+        DIMS,
+        &index.stored.root,
+    );
     Arc::new(tree.expect("a root"))
 }
 
@@ -59,10 +64,12 @@ fn search_of_a_tree_loads_only_near_pages_and_does_not_depend_on_the_loaded_ones
                 search.scan(0, |leaf| index.leaf(leaf), |_| true);
                 continue;
             };
-            for group in groups.concat() {
-                cold.load(group, index.stored.page(group)).expect("a page");
-                n_pages += 1;
-            }
+            let pages = groups.concat();
+            n_pages += pages
+                .iter()
+                .filter(|page| matches!(page, Page::Group(_)))
+                .count();
+            memory_tree::load(&cold, &index.stored.partitions, &pages);
         }
         let n_probed = search.work(0).clusters;
         let warm = index.search(query, 10, DEFAULT_MISS_RATE, |_| true);
@@ -79,18 +86,63 @@ fn search_of_a_tree_loads_only_near_pages_and_does_not_depend_on_the_loaded_ones
 fn cut_root_or_page_is_refused() {
     let index = TestIndex::in_partitions(DistanceMetric::Cosine, clumps(600, DIMS, 1), DIMS, 2);
     let root = &index.stored.root;
-    let opens =
-        |length: &usize| Tree::from_bytes(index.options.metric, DIMS, &root[..*length]).is_ok();
+    let opens = |length: &usize| {
+        Tree::from_root(
+            RootKind::Branches,
+            index.options.metric,
+            DIMS,
+            &root[..*length],
+        )
+        .is_ok()
+    };
     assert_eq!(
         (0..root.len()).filter(opens).count(),
         index.stored.partitions.len() - 1,
         "only at the end of a partition"
     );
-    let page = index.stored.page(0);
-    for length in [0, page.len() / 2, page.len() - 1] {
-        assert!(open(&index).load(0, &page[..length]).is_err());
+    let page_of = |page: Page| {
+        let tree = open(&index);
+        if page == Page::Group(0) {
+            memory_tree::load(&tree, &index.stored.partitions, &[Page::Branch(0)]);
+        }
+        let range = tree.locate_missing(&[page]).remove(0).1.range;
+        let bytes = &index.stored.partitions[0][range.start as usize..range.end as usize];
+        (tree, bytes.to_vec())
+    };
+    for page in [Page::Branch(0), Page::Group(0)] {
+        let (tree, mut bytes) = page_of(page);
+        for length in [0, bytes.len() / 2, bytes.len() - 1] {
+            assert!(tree.load(page, &bytes[..length]).is_err(), "{page:?}");
+        }
+        // The blocks of the first group, and of the first leaf.
+        let offset = match page {
+            Page::Branch(_) => 8,
+            Page::Group(_) => bytes.len() - 2 * 256,
+        };
+        bytes[offset] += 1;
+        assert!(tree.load(page, &bytes).is_err(), "{page:?}");
     }
-    let mut longer_leaf = page.to_vec();
-    longer_leaf[page.len() - 2 * 256] += 1;
-    assert!(open(&index).load(0, &longer_leaf).is_err());
+}
+
+#[test]
+fn build_that_holds_one_partition_of_centroids_at_a_time_makes_as_good_a_tree() {
+    let (vectors, queries) = (texts(12_000, DIMS, 6, 1), texts(150, DIMS, 6, 2));
+    for metric in DistanceMetric::ALL {
+        let whole = TestIndex::in_partitions(metric, vectors.clone(), DIMS, 4);
+        let options = BuildOptions {
+            memory_bytes: 1,
+            ..whole.options
+        };
+        let rows = Vec::from_iter((0..12_000).map(row_number));
+        let sliced = TestIndex {
+            stored: MemoryTree::build(options, (&rows, &vectors), 4, None),
+            options,
+            vectors: vectors.clone(),
+        };
+        let [whole, sliced] = [whole, sliced].map(|index| index.ten_nearest(&queries));
+        assert!(
+            sliced.recall >= 0.975 && sliced.probed <= 1.2 * whole.probed,
+            "{metric:?}: {sliced:?} beside {whole:?}"
+        );
+    }
 }

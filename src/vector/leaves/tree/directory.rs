@@ -75,6 +75,6 @@ impl Tree {
             },
             outliers: stored_leaf(n_centroids),
         };
-        Ok(Self::of_groups(fields, groups.collect()))
+        Ok(Self::of_groups(fields, vec![groups.collect()]))
     }
 }

@@ -1,31 +1,37 @@
 //! A leaf index of any size, of which a search loads only the parts near its query.
 //!
-//! The *root* has the mean of each group of 64 centroids. The *page* of a group has these centroids, and the places of their leaves.
-//! Consecutive groups form a *partition*, whose pages and leaves are written by one task of a build.
+//! A *group* has the centroids of 64 leaves, and a *branch* the means of up to 64 groups. The *root* has the mean of each branch. Three
+//! levels suffice: the most rows that an index can number make about ten thousand branches. Groups and branches are *pages*, which
+//! are loaded one by one. Consecutive branches form a *partition*, whose pages and leaves are written by one task of a build.
 //!
 //! Owns: the layout of the root and the pages. Must not know: how they are built. Read first: [`Tree`], then `group.rs`.
 
+mod branch;
 mod costs;
 mod directory;
 mod group;
+mod pages;
 mod partition;
+mod root;
 
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use self::group::GroupEntry;
-use self::partition::read_head;
+use self::branch::{Branch, BranchTotals};
+use self::partition::head_bytes;
+use self::root::ListedBranch;
 use super::block::block_bytes;
-use super::bytes::{Reader, corrupted, put_space, put_words};
-use super::ranking::Groups;
-use super::stop::{CALIBRATED_MISS_RATES, Patience};
-use crate::error::Result;
+use super::centroids::Centroids;
+use super::stop::Patience;
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space};
 use crate::types::DistanceMetric;
 
 pub use self::group::{Group, StoredLeaf};
-pub use self::partition::{decode_partition, encode_partition, partition_head};
+pub use self::pages::{Page, PageLocation};
+pub use self::partition::{decode_partition, encode_partition};
+pub(super) use self::root::RootFields;
+pub use self::root::RootKind;
 
 /// The bias of a leaf, in mean squared distances of its rows: at equal distance, a wide leaf holds fewer near rows.
 pub(super) const SPREAD_BIAS: f32 = 0.6;
@@ -48,10 +54,10 @@ pub struct Tree {
     /// Under dot product, the norm that queries are scaled to; otherwise 0.
     pub(super) query_norm: f32,
     pub(super) tuning: PilotChoices,
-    /// An 8-bit code of the mean of each group, around zero, and the mean of its biases.
-    pub(super) mean_codes: Vec<u8>,
-    pub(super) group_biases: Vec<f32>,
-    groups: Vec<PagedGroup>,
+    /// An 8-bit code of the mean of each branch, around zero.
+    mean_codes: Vec<u8>,
+    branches: Vec<PagedBranch>,
+    groups: Vec<OnceLock<Box<PlacedGroup>>>,
     /// The centroids that are no fillers.
     n_ranked: usize,
     /// The size of each partition's head and pages.
@@ -62,145 +68,93 @@ pub struct Tree {
 }
 
 #[derive(Debug)]
-struct PagedGroup {
-    entry: GroupEntry,
+struct PagedBranch {
+    totals: BranchTotals,
+    checksum: u32,
+    /// The mean bias of its groups.
+    bias: f32,
     partition: usize,
-    page_offset: u64,
+    /// The earlier groups of the partition, and of the tree.
+    groups_before: u32,
+    first_group: u32,
+    /// The offset of the first group's page in the partition.
+    first_page_offset: u64,
     first_block: u64,
-    page: OnceLock<Box<Group>>,
+    page: OnceLock<Branch>,
 }
 
-/// The place of a group's page.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PageLocation {
-    /// The partition that has it.
-    pub partition: usize,
-    /// The bytes among those of that partition.
-    pub range: Range<u64>,
-    /// The checksum that it was encoded with.
-    pub checksum: u32,
-}
-
-/// The fields of a root that belong to no partition.
-pub(super) struct RootFields {
-    pub(super) space: Space,
-    pub(super) rows: u32,
-    pub(super) query_norm: f32,
-    pub(super) tuning: PilotChoices,
-    pub(super) outliers: StoredLeaf,
-}
-
-impl RootFields {
-    /// Encodes the root of the partitions with these heads.
-    pub(super) fn encode(&self, heads: &[Vec<u8>]) -> Vec<u8> {
-        let mut root = Vec::new();
-        put_space(&mut root, &self.space);
-        put_words(&mut root, [self.rows, self.query_norm.to_bits()]);
-        put_words(&mut root, self.tuning.patience.0.map(f32::to_bits));
-        let n_blocks = self.outliers.blocks(self.space.padded_dims());
-        put_words(
-            &mut root,
-            [
-                self.tuning.max_spill_cost.into(),
-                n_blocks,
-                self.outliers.checksum,
-            ],
-        );
-        root.extend(heads.concat());
-        root
-    }
+#[derive(Debug)]
+struct PlacedGroup {
+    group: Group,
+    first_block: u64,
 }
 
 impl Tree {
-    /// Decodes the root of a tree of vectors with `dims` components, at least 1. Allocates about as much as `bytes` has.
-    ///
-    /// Errors: `Corrupted`.
-    pub fn from_bytes(metric: DistanceMetric, dims: usize, bytes: &[u8]) -> Result<Self> {
-        let mut reader = Reader(bytes);
-        let space = reader.space(metric, dims)?;
-        let block_bytes = block_bytes(space.padded_dims()) as u64;
-        let fields = RootFields {
-            space,
-            rows: reader.read_u32()?,
-            query_norm: reader.floats(1)?[0],
-            tuning: PilotChoices {
-                patience: Patience(reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0]),
-                max_spill_cost: reader.read_u32()? as u16,
-            },
-            outliers: StoredLeaf {
-                bytes: block_bytes * u64::from(reader.read_u32()?),
-                checksum: reader.read_u32()?,
-            },
-        };
-        let mut tree = Self::of_groups(fields, Vec::new());
-        tree.memory_bytes = AtomicU64::new(bytes.len() as u64);
-        while !reader.0.is_empty() || tree.groups.is_empty() {
-            tree.add_partition(&mut reader)?;
-        }
-        if tree.groups.len() >= u32::MAX as usize / BLOCK_ROWS {
-            return Err(corrupted("fewer than 2^32 leaves, found more"));
-        }
-        Ok(tree)
-    }
-
-    /// A tree that has all its pages, and so no partitions to load them from.
-    pub(super) fn of_groups(fields: RootFields, groups: Vec<Group>) -> Self {
-        let dims = fields.space.padded_dims();
-        let mut tree = Self {
-            outlier_blocks: 0..fields.outliers.blocks(dims).into(),
+    /// A tree without any partition.
+    fn empty(fields: RootFields) -> Self {
+        Self {
+            outlier_blocks: 0..fields.outliers.blocks(fields.space.padded_dims()).into(),
             outlier_checksum: fields.outliers.checksum,
             space: fields.space,
             rows: fields.rows,
             query_norm: fields.query_norm,
             tuning: fields.tuning,
             mean_codes: Vec::new(),
-            group_biases: Vec::new(),
+            branches: Vec::new(),
             groups: Vec::new(),
             n_ranked: 0,
             partition_bytes: Vec::new(),
             memory_bytes: AtomicU64::new(0),
-        };
-        for group in groups {
-            *tree.memory_bytes.get_mut() += group::page_bytes(dims, group.centroids.bits) as u64;
-            let paged_group = tree.add_group(group.entry(0), &group.centroids.mean_codes, 0);
-            paged_group.page = OnceLock::from(Box::new(group));
         }
+    }
+
+    /// A tree that has all its pages, and so no stored partitions to load them from.
+    pub(super) fn of_groups(fields: RootFields, partitions: Vec<Vec<Group>>) -> Self {
+        let mut tree = Self::empty(fields);
+        let dims = tree.space.padded_dims();
+        for groups in partitions {
+            let entries = groups.iter();
+            let entries = entries.map(|group| (group.entry(0), &group.centroids.mean_codes[..]));
+            let entries = Vec::from_iter(entries);
+            let branches = entries.chunks(BLOCK_ROWS);
+            let branches = branches.map(|groups| ListedBranch::loaded(Branch::new(dims, groups)));
+            let first_group = tree.groups();
+            tree.add_partition(branches.collect());
+            for (number, group) in (first_group..).zip(groups) {
+                tree.keep_group(number, group);
+            }
+        }
+        *tree.memory_bytes.get_mut() = tree.partition_bytes.drain(..).sum();
         tree
     }
 
-    fn add_partition(&mut self, reader: &mut Reader<'_>) -> Result<()> {
-        let (dims, bytes_before) = (self.space.padded_dims(), reader.0.len());
-        let entries = read_head(dims, reader)?;
-        let mut page_offset = (bytes_before - reader.0.len()) as u64;
-        for (entry, mean_code) in entries {
-            self.add_group(entry, mean_code, page_offset);
-            page_offset += group::page_bytes(dims, entry.bits) as u64;
+    fn add_partition(&mut self, branches: Vec<ListedBranch>) {
+        let n_groups = branches.iter().map(|branch| branch.totals.n_groups).sum();
+        let mut page_offset = head_bytes(self.space.padded_dims(), n_groups);
+        let mut groups_before = 0;
+        for branch in branches {
+            let totals = branch.totals;
+            self.mean_codes.extend(branch.mean_code);
+            self.branches.push(PagedBranch {
+                totals,
+                checksum: branch.checksum,
+                bias: branch.bias,
+                partition: self.partition_bytes.len(),
+                groups_before,
+                first_group: self.groups() + groups_before,
+                first_page_offset: page_offset,
+                first_block: self.outlier_blocks.start,
+                page: branch.page.map_or_else(OnceLock::new, OnceLock::from),
+            });
+            groups_before += totals.n_groups;
+            page_offset += u64::from(totals.page_bytes);
+            self.outlier_blocks.start += u64::from(totals.n_blocks);
+            self.outlier_blocks.end += u64::from(totals.n_blocks);
+            self.n_ranked += totals.n_ranked as usize;
         }
+        let n_slots = self.groups.len() + n_groups as usize;
+        self.groups.resize_with(n_slots, OnceLock::new);
         self.partition_bytes.push(page_offset);
-        Ok(())
-    }
-
-    fn add_group(
-        &mut self,
-        entry: GroupEntry,
-        mean_code: &[u8],
-        page_offset: u64,
-    ) -> &mut PagedGroup {
-        let first_block = self.outlier_blocks.start;
-        self.outlier_blocks.start += u64::from(entry.n_blocks);
-        self.outlier_blocks.end += u64::from(entry.n_blocks);
-        self.mean_codes.extend(mean_code);
-        self.group_biases.push(entry.bias);
-        self.n_ranked += entry.n_ranked as usize;
-        let number = self.groups.len();
-        self.groups.push(PagedGroup {
-            entry,
-            partition: self.partition_bytes.len(),
-            page_offset,
-            first_block,
-            page: OnceLock::new(),
-        });
-        &mut self.groups[number]
     }
 
     /// The number of leaves, including those of fillers and of the outliers.
@@ -233,51 +187,10 @@ impl Tree {
         self.memory_bytes.load(Ordering::Relaxed)
     }
 
-    /// The range of a group's leaves in the bytes of all leaves.
-    ///
-    /// # Panics
-    /// If there is no such group.
-    pub fn group_range(&self, group: u32) -> Range<u64> {
-        let group = &self.groups[group as usize];
-        self.bytes_of(group.first_block..group.first_block + u64::from(group.entry.n_blocks))
-    }
-
     /// A group; `None` if its page is not loaded.
     #[inline]
     pub fn group(&self, group: u32) -> Option<&Group> {
-        Some(self.groups.get(group as usize)?.page.get()?)
-    }
-
-    /// Locates the page of a group.
-    ///
-    /// # Panics
-    /// If there is no such group.
-    pub fn locate(&self, group: u32) -> PageLocation {
-        let group = &self.groups[group as usize];
-        let size = group::page_bytes(self.space.padded_dims(), group.entry.bits) as u64;
-        PageLocation {
-            partition: group.partition,
-            range: group.page_offset..group.page_offset + size,
-            checksum: group.entry.checksum,
-        }
-    }
-
-    /// Decodes and keeps the page of a group, whose checksum the caller has verified.
-    ///
-    /// Errors: `Corrupted`.
-    ///
-    /// # Panics
-    /// If there is no such group.
-    pub fn load(&self, number: u32, bytes: &[u8]) -> Result<()> {
-        let (group, dims) = (&self.groups[number as usize], self.space.padded_dims());
-        let size = RowCodeBits::Eight.row_bytes(dims);
-        let mean_code = &self.mean_codes[number as usize * size..][..size];
-        let page = Group::decode(dims, group.entry, mean_code, bytes)?;
-        if group.page.set(Box::new(page)).is_ok() {
-            self.memory_bytes
-                .fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        }
-        Ok(())
+        Some(&self.groups.get(group as usize)?.get()?.group)
     }
 
     /// The range of a leaf in the bytes of all leaves, and its checksum; `None` if its page is not loaded.
@@ -289,14 +202,12 @@ impl Tree {
                 self.outlier_checksum,
             ));
         }
-        let (group, position) = (
-            self.groups.get(leaf as usize / BLOCK_ROWS)?,
-            leaf as usize % BLOCK_ROWS,
-        );
-        let page = group.page.get()?;
-        let block = |position: usize| group.first_block + u64::from(page.first_blocks[position]);
+        let PlacedGroup { group, first_block } =
+            &**self.groups.get(leaf as usize / BLOCK_ROWS)?.get()?;
+        let position = leaf as usize % BLOCK_ROWS;
+        let block = |position: usize| first_block + u64::from(group.first_blocks[position]);
         let range = self.bytes_of(block(position)..block(position + 1));
-        Some((range, page.checksums[position]))
+        Some((range, group.checksums[position]))
     }
 
     /// The range of a leaf in the bytes of all leaves. Leaves with nearby centroids mostly lie close together.
@@ -331,27 +242,49 @@ impl Tree {
         size * blocks.start..size * blocks.end
     }
 
-    #[inline]
-    fn loaded_group(&self, group: usize) -> &Group {
-        let page = self.groups[group].page.get();
-        page.expect("a group is scanned only after its page is loaded")
-    }
-}
-
-impl Groups for Tree {
-    fn n_leaves(&self) -> usize {
-        self.outlier_leaf() as usize
+    /// The number of branches.
+    pub(super) fn n_branches(&self) -> usize {
+        self.branches.len()
     }
 
+    /// The code of a branch's mean, and its bias.
     #[inline]
-    fn scan_block(&self, group: usize) -> &[u8] {
-        &self.loaded_group(group).centroids.scan
+    pub(super) fn branch_mean(&self, branch: usize) -> (&[u8], f32) {
+        let size = RowCodeBits::Eight.row_bytes(self.space.padded_dims());
+        let code = &self.mean_codes[branch * size..][..size];
+        (code, self.branches[branch].bias)
+    }
+
+    /// The number of the first group of a branch.
+    #[inline]
+    pub(super) fn first_group(&self, branch: usize) -> u32 {
+        self.branches[branch].first_group
+    }
+
+    /// The scan block of the means in a loaded branch.
+    #[inline]
+    pub(super) fn mean_block(&self, branch: usize) -> &[u8] {
+        &self.loaded_branch(branch).scan
+    }
+
+    /// The code of the mean of the group at a position in a loaded branch, and its bias.
+    #[inline]
+    pub(super) fn group_mean(&self, branch: usize, position: usize) -> (&[u8], &f32) {
+        let branch = self.loaded_branch(branch);
+        (branch.mean_code(position), &branch.groups[position].bias)
+    }
+
+    /// The centroids of a loaded group.
+    #[inline]
+    pub(super) fn centroids(&self, group: usize) -> &Centroids {
+        let page = self.groups[group].get();
+        let page = page.expect("a group is scanned only after its page is loaded");
+        &page.group.centroids
     }
 
     #[inline]
-    fn centroid(&self, leaf: usize) -> (&[u8], &f32) {
-        self.loaded_group(leaf / BLOCK_ROWS)
-            .centroids
-            .centroid(leaf % BLOCK_ROWS)
+    fn loaded_branch(&self, branch: usize) -> &Branch {
+        let page = self.branches[branch].page.get();
+        page.expect("a branch is used only after its page is loaded")
     }
 }

@@ -1,9 +1,12 @@
-//! The bytes of a partition's centroids: its *head*, which the root repeats, and then the page of each group.
+//! The bytes of a partition's centroids: its *head*, with an entry for each group, and then the page of each group.
 
 use super::group::{Group, GroupEntry, page_bytes};
 use crate::error::Result;
 use crate::leaves::bytes::{Reader, corrupted, put_words};
 use crate::rabitq::{RowCodeBits, Space};
+
+/// The 32-bit fields of an entry, which the code of the mean follows.
+const ENTRY_WORDS: usize = 5;
 
 /// Encodes the centroids of a partition with at least one group.
 pub fn encode_partition(groups: &[Group], checksum: impl Fn(&[u8]) -> u32) -> Vec<u8> {
@@ -34,21 +37,35 @@ pub fn decode_partition(space: &Space, bytes: &[u8]) -> Result<Vec<Group>> {
     reader.finish().map(|()| groups)
 }
 
-/// The head of a partition. Errors: `Corrupted`.
-pub fn partition_head<'a>(space: &Space, bytes: &'a [u8]) -> Result<&'a [u8]> {
-    let mut reader = Reader(bytes);
-    read_head(space.padded_dims(), &mut reader)?;
-    Ok(&bytes[..bytes.len() - reader.0.len()])
+/// The size of a head of `n_groups`, which is also the offset of the next group's entry in a longer head.
+pub(super) fn head_bytes(dims: usize, n_groups: u32) -> u64 {
+    let entry_bytes = ENTRY_WORDS * size_of::<u32>() + RowCodeBits::Eight.row_bytes(dims);
+    size_of::<u32>() as u64 + u64::from(n_groups) * entry_bytes as u64
 }
 
+/// Reads the number of groups with which a head begins.
+pub(super) fn read_group_count(reader: &mut Reader<'_>) -> Result<u32> {
+    match reader.read_u32()? {
+        0 => Err(corrupted("a partition with centroids, found none")),
+        n_groups => Ok(n_groups),
+    }
+}
+
+/// Reads the entry of each group, with the code of its mean.
 pub(super) fn read_head<'a>(
     dims: usize,
     reader: &mut Reader<'a>,
 ) -> Result<Vec<(GroupEntry, &'a [u8])>> {
-    let n_groups = reader.read_u32()?;
-    if n_groups == 0 {
-        return Err(corrupted("a partition with centroids, found none"));
-    }
+    let n_groups = read_group_count(reader)?;
+    read_entries(dims, n_groups, reader)
+}
+
+/// Reads a part of a head.
+pub(super) fn read_entries<'a>(
+    dims: usize,
+    n_groups: u32,
+    reader: &mut Reader<'a>,
+) -> Result<Vec<(GroupEntry, &'a [u8])>> {
     let read_entry = |_| {
         let entry = GroupEntry {
             bits: reader.code_bits()?,

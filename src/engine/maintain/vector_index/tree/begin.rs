@@ -8,6 +8,7 @@ use super::workspace::Workspace;
 use crate::boxed;
 use crate::error::Result;
 use crate::lsm::tree_build::{BuildInput, NewPartition, TreeBuild};
+use crate::lsm::vector_index::max_leaves;
 use crate::maintain::vector_index::files::discarded_error;
 use crate::maintain::vector_index::members::{Member, Window, base_reader, count_vectors};
 use crate::namespace::{Namespace, with_segment_context};
@@ -31,6 +32,7 @@ pub(super) fn build_options(
         rows: n_vectors,
         seed: input.claim.0,
         memory_bytes: namespace.shared.options.vector_index.build_memory(),
+        max_leaves: max_leaves(namespace.shared.options.format_level),
     }
 }
 
@@ -44,13 +46,7 @@ pub(in crate::maintain::vector_index) async fn begin(
 ) -> Result<Next> {
     let namespace = workspace.namespace;
     let partition_rows = partition_rows(namespace, input)?;
-    let base = match base_reader(namespace, input) {
-        Some(reader) => reader
-            .open_leaves()
-            .await?
-            .map(|leaves| Arc::clone(leaves.tree())),
-        None => None,
-    };
+    let base = open_base(namespace, input).await?;
     let n_vectors = count_vectors(members);
     let n_added = count_vectors(new_members);
     let count_partitions = |n_rows: u32| u64::from(n_rows).div_ceil(partition_rows).max(1);
@@ -111,6 +107,19 @@ pub(in crate::maintain::vector_index) async fn begin(
         round_files: Vec::new(),
     };
     Ok(assign_step(build))
+}
+
+/// The tree that the input's rows are appended to, with all its branches.
+async fn open_base(namespace: &Namespace, input: &BuildInput) -> Result<Option<Arc<Tree>>> {
+    let Some(reader) = base_reader(namespace, input) else {
+        return Ok(None);
+    };
+    let Some(leaves) = reader.open_leaves().await? else {
+        return Ok(None);
+    };
+    let branches = leaves.tree().branch_pages().collect();
+    reader.load_pages(&leaves, branches).await?;
+    Ok(Some(Arc::clone(leaves.tree())))
 }
 
 /// Divides the groups of a tree into up to `count` runs of about equal bytes. So a partition that has grown is split.

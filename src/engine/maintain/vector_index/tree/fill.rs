@@ -14,7 +14,7 @@ use crate::maintain::vector_index::members::{NewNumbers, base_reader, check_clai
 use crate::namespace::Namespace;
 use crate::segment::Leaves;
 use crate::store::cache::Admission;
-use crate::vector::leaves::{Entries, Group, StoredLeaf, TreePlan, encode_partition};
+use crate::vector::leaves::{Entries, Group, Page, StoredLeaf, TreePlan, encode_partition};
 use crate::vector::rabitq::BLOCK_ROWS;
 
 /// The records of one pass, and a file of leaves, each take the memory of a build divided by this.
@@ -48,12 +48,7 @@ pub(super) async fn fill(
 ) -> Result<TaskOutput> {
     let namespace = workspace.namespace;
     let (groups, base) = match leaves {
-        FilledLeaves::Added(file) => (
-            workspace
-                .read_groups(&plan, std::slice::from_ref(file))
-                .await?,
-            None,
-        ),
+        FilledLeaves::Added(file) => (workspace.read_groups(&plan, file).await?, None),
         FilledLeaves::OfBase(groups) => open_base(namespace, input, Some(groups.clone())).await?,
         FilledLeaves::Outliers => open_base(namespace, input, None).await?,
     };
@@ -61,10 +56,7 @@ pub(super) async fn fill(
         &namespace.shared.compute,
         namespace.shared.options.vector_index.build_memory(),
     );
-    let record_bytes: u64 = records
-        .iter()
-        .map(|records| records.range.end - records.range.start)
-        .sum();
+    let record_bytes: u64 = records.iter().map(Records::bytes).sum();
     let n_passes = (record_bytes as usize)
         .div_ceil((memory_bytes / PASS_DIVISOR).max(1))
         .max(1);
@@ -133,7 +125,9 @@ async fn open_base(
     let (leaves, tree) =
         tree.ok_or_else(|| Error::invalid("the task of an index build does not fit its base"))?;
     let numbers = numbers.unwrap_or(tree.groups()..tree.groups());
-    reader.load_pages(leaves, numbers.clone().collect()).await?;
+    reader
+        .load_pages(leaves, numbers.clone().map(Page::Group).collect())
+        .await?;
     let base = BaseLeaves {
         leaves: Arc::clone(leaves),
         first_leaf: numbers.start * BLOCK_ROWS as u32,

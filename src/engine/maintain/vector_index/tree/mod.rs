@@ -1,10 +1,12 @@
 //! The build of a tree, in steps whose tasks any indexer or worker can run.
 //!
-//! Owns: the order of the steps (`begin.rs`, `steps.rs`), the tasks (`tasks.rs`, `fill.rs`), who runs them (`dispatch.rs`). Must not know:
-//! the log. Each round is two steps: tasks over segments leave records in a `Workspace`, and tasks over partitions consume them. All
+//! Owns: the order of the steps (`begin.rs`, `steps.rs`, `calibrate.rs`), the tasks (`tasks.rs`), who runs them (`dispatch.rs`). Must not
+//! know: the log. Each round is two steps: tasks over segments leave records in a `Workspace`, and tasks over partitions consume them. All
 //! files lie under one claim, and only the holder of that claim commits. So a task that fails is simply run again.
 
+mod assign;
 mod begin;
+mod calibrate;
 mod dispatch;
 mod fill;
 mod steps;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::calibrate::calibrate;
 use super::workspace::Workspace;
 use crate::boxed;
 use crate::error::{Error, Result};
@@ -13,7 +14,7 @@ use crate::lsm::tree_build::{
 use crate::lsm::vector_policy::initial_room;
 use crate::maintain::vector_index::files::WrittenIndex;
 use crate::types::ObjectRef;
-use crate::vector::leaves::{Calibration, Round, StoredLeaf, partition_head};
+use crate::vector::leaves::{Round, StoredLeaf};
 use crate::vector::rabitq::BLOCK_ROWS;
 
 /// The state of a build after a step.
@@ -75,10 +76,10 @@ pub(super) fn assign_step(build: TreeBuild) -> Next {
         end += partition.leaves.len() as u32;
     }
     starts.extend((round == Round::Fill).then_some(end));
-    let centroids = centroid_files(&build);
+    let files = centroid_files(&build);
     let assign = |segments| TreeWork::Assign {
         segments,
-        centroids: centroids.clone(),
+        centroid_files: files.clone(),
         starts: starts.clone(),
     };
     let all_work: Vec<TreeWork> = build.batches.iter().cloned().map(assign).collect();
@@ -157,7 +158,18 @@ async fn partition_step(
         ));
     }
     if input.base.is_none() {
-        calibrate(workspace, input, &mut build, calibrations).await?;
+        let plan = workspace.read_plan(input, &build.plan).await?;
+        let plan = calibrate(
+            workspace,
+            input,
+            plan,
+            &calibrations,
+            &centroid_files(&build),
+        )
+        .await?;
+        let old_plan = std::mem::replace(&mut build.plan, workspace.put(plan.to_bytes()).await?);
+        let used_files = calibrations.into_iter().chain([old_plan]);
+        build.round_files.extend(used_files.map(|file| file.path));
     }
     let of_base = build
         .base_partitions
@@ -173,37 +185,6 @@ async fn partition_step(
         build,
         all_leaves.map(|(leaves, records)| TreeWork::Fill(leaves, records)),
     ))
-}
-
-/// Replaces the plan by one with the spills and the patience that suit the pilots.
-async fn calibrate(
-    workspace: &Workspace<'_>,
-    input: &BuildInput,
-    build: &mut TreeBuild,
-    shares: Vec<ObjectRef>,
-) -> Result<()> {
-    let plan = workspace.read_plan(input, &build.plan).await?;
-    let mut calibration = Calibration::new(&plan);
-    for file in shares {
-        calibration = workspace
-            .read(&file, move |bytes| {
-                calibration.add(bytes).map(|()| calibration)
-            })
-            .await?;
-        build.round_files.push(file.path);
-    }
-    let groups = workspace.read_groups(&plan, &centroid_files(build)).await?;
-    let plan = workspace
-        .namespace
-        .shared
-        .compute
-        .run_background(move || calibration.finish(&plan, groups))
-        .await?;
-    let file = workspace.put(plan.to_bytes()).await?;
-    build
-        .round_files
-        .push(std::mem::replace(&mut build.plan, file).path);
-    Ok(())
 }
 
 /// Takes the trained centroids.
@@ -257,8 +238,24 @@ async fn finish(
         return Err(unfit_error());
     }
     let plan = workspace.read_plan(input, &build.plan).await?;
-    let (mut all_leaves, mut all_pages, mut heads, mut outliers) =
-        (Vec::new(), Vec::new(), Vec::new(), StoredLeaf::default());
+    let n_added = u64::from(build.n_added);
+    let n_partitions = build.base_partitions.len() + build.partitions.len();
+    let mut tree = TreeFiles {
+        pages: Vec::new(),
+        room: match &input.base {
+            Some(base) => base.room().saturating_sub(n_added),
+            None => initial_room(n_added),
+        },
+        lists_branches: workspace
+            .namespace
+            .shared
+            .options
+            .lists_branches(n_partitions),
+    };
+    let kind = TreeRoot::kind(&tree);
+    let mut all_leaves = Vec::new();
+    let mut root_parts = Vec::new();
+    let mut outliers = StoredLeaf::default();
     for output in outputs {
         let TaskOutput::Filled {
             leaves,
@@ -270,40 +267,31 @@ async fn finish(
         };
         if let Some(file) = pages {
             let plan = Arc::clone(&plan);
-            heads.push(
-                workspace
-                    .read(&file, move |bytes| {
-                        Ok(partition_head(plan.space(), bytes)?.to_vec())
-                    })
-                    .await?,
-            );
-            all_pages.push(file);
+            let encode_part =
+                move |bytes: &[u8]| kind.encode_part(plan.space(), bytes, crc32c::crc32c);
+            root_parts.push(workspace.read(&file, encode_part).await?);
+            tree.pages.push(file);
         } else {
             let bytes = leaves.iter().map(|file| file.bytes).sum();
             outliers = StoredLeaf { bytes, checksum };
         }
         all_leaves.extend(leaves);
     }
-    let root = TreeRoot::seal(&plan.encode_root(build.n_vectors, &heads, outliers)?);
-    let directory = workspace.index_files().upload(root).await?;
+    let root = plan.encode_root(kind, build.n_vectors, &root_parts, outliers)?;
+    let directory = workspace
+        .index_files()
+        .upload(TreeRoot::seal(kind, &root))
+        .await?;
     let working_files = centroid_files(&build)
         .into_iter()
         .chain([build.input, build.plan]);
     workspace
         .delete(working_files.map(|file| file.path).collect())
         .await;
-    let n_added = u64::from(build.n_added);
-    let room = match &input.base {
-        Some(base) => base.room().saturating_sub(n_added),
-        None => initial_room(n_added),
-    };
     Ok(WrittenIndex {
         directory,
         leaves: all_leaves,
-        tree: Some(TreeFiles {
-            pages: all_pages,
-            room,
-        }),
+        tree: Some(tree),
         n_appended: input.base.as_ref().map(|_| n_added),
     })
 }

@@ -19,9 +19,10 @@ use crate::types::lock::Mutex;
 use crate::types::{ObjectRef, WalSeq};
 use crate::vector::leaves::{Group, TreePlan, decode_partition};
 
-/// Reads of records, and deletes, in flight.
-const READ_CONCURRENCY: usize = 4;
-const DELETE_CONCURRENCY: usize = 16;
+/// The most reads of records, or deletes, in flight.
+const REQUEST_CONCURRENCY: usize = 16;
+/// The reads in flight take at most the memory of a build divided by this.
+const READS_DIVISOR: u64 = 8;
 
 /// The place of the working files of one build.
 pub(in crate::maintain::vector_index) struct Workspace<'a> {
@@ -82,17 +83,22 @@ impl<'a> Workspace<'a> {
         self.memory.as_ref()?.lock().get(key).cloned()
     }
 
-    /// Reads a whole file, also one of the index, and decodes it in the background. Errors: `Corrupted` naming it; `Unavailable`.
+    /// Reads a whole file, also one of an index. Errors: `Corrupted` naming it; `Unavailable`.
+    async fn read_bytes(&self, file: &ObjectRef) -> Result<Bytes> {
+        match self.held_file(&file.path) {
+            Some(bytes) => Ok(bytes),
+            None => self.namespace.shared.index_storage().read_file(file).await,
+        }
+    }
+
+    /// Like [`Self::read_bytes`], and decodes the file in the background.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         file: &ObjectRef,
         decode: impl FnOnce(&[u8]) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let shared = &self.namespace.shared;
-        let bytes = match self.held_file(&file.path) {
-            Some(bytes) => bytes,
-            None => shared.index_storage().read_file(file).await?,
-        };
+        let bytes = self.read_bytes(file).await?;
         let decoded = shared
             .compute
             .run_background(move || decode(&bytes))
@@ -111,19 +117,15 @@ impl<'a> Workspace<'a> {
         self.read(file, decode).await
     }
 
-    /// Reads the centroids in some files, in order.
+    /// Reads the centroids in the file of a partition.
     pub(super) async fn read_groups(
         &self,
         plan: &Arc<TreePlan>,
-        files: &[ObjectRef],
+        file: &ObjectRef,
     ) -> Result<Vec<Group>> {
-        let mut groups = Vec::new();
-        for file in files {
-            let plan = Arc::clone(plan);
-            let decode = move |bytes: &[u8]| decode_partition(plan.space(), bytes);
-            groups.extend(self.read(file, decode).await?);
-        }
-        Ok(groups)
+        let plan = Arc::clone(plan);
+        let decode = move |bytes: &[u8]| decode_partition(plan.space(), bytes);
+        self.read(file, decode).await
     }
 
     /// Reads records, in order. Errors: `Corrupted` naming their file; `Unavailable`.
@@ -148,9 +150,12 @@ impl<'a> Workspace<'a> {
             let outcome = read_verified(path, fetch, verify).await?;
             outcome.found().ok_or_else(|| missing(path))
         };
+        let sizes = all_records.iter().map(Records::bytes);
+        let read_bytes = self.namespace.shared.options.vector_index.build_bytes / READS_DIVISOR;
+        let n_reads = read_bytes / sizes.max().unwrap_or(0).max(1);
         stream::iter(0..all_records.len())
             .map(read)
-            .buffered(READ_CONCURRENCY)
+            .buffered((n_reads as usize).clamp(1, REQUEST_CONCURRENCY))
             .boxed()
     }
 
@@ -163,7 +168,7 @@ impl<'a> Workspace<'a> {
         keys.dedup();
         let namespace = self.namespace;
         if let Err(error) =
-            delete_objects(&*namespace.shared.bucket, keys, DELETE_CONCURRENCY).await
+            delete_objects(&*namespace.shared.bucket, keys, REQUEST_CONCURRENCY).await
         {
             tracing::debug!(namespace = %namespace.name, error = error.chain(), "failed to delete the working files of a build");
         }
