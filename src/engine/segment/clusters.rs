@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::reader::SegmentReader;
 use super::resident::Codes;
 use crate::error::Result;
-use crate::format::segment::VectorClusters;
+use crate::format::segment::{SignList, VectorClusters};
 use crate::types::{AttrId, DistanceMetric};
 use crate::vector::ivf::Slots;
 
@@ -108,6 +108,14 @@ impl SegmentReader {
     ) -> Result<Vec<Bytes>> {
         let ranges = cluster_numbers.map(|cluster| clusters.scan_codes(cluster));
         self.codes(clusters, &Vec::from_iter(ranges)).await
+    }
+
+    /// Fetches the centroids of a list of signs, then some of its pieces. Errors: as `footer`, and from the cache. Cancel safe.
+    pub async fn signs(&self, list: &SignList, pieces: &[usize]) -> Result<Vec<Bytes>> {
+        let files = self.open_cached().await?;
+        let mut ranges = vec![list.centroids.clone()];
+        ranges.extend(pieces.iter().map(|piece| list.piece(*piece)));
+        self.index_pieces(&files, &ranges).await
     }
 
     /// Fetches the row codes of some clusters, in the order given. Errors: as `footer`, and from the cache. Cancel safe.

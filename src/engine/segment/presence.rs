@@ -96,6 +96,13 @@ impl CachedSegment<'_> {
                     }
                 }
             }
+            Region::Signs(attr) => {
+                let list = footer.sign_lists().get(&attr);
+                let n_vectors = footer.vector_pages(attr).map_or(0, |pages| pages.values());
+                sample(n_vectors.into())
+                    .filter_map(|vector| Some(list?.piece(vector as usize / list?.piece_codes())))
+                    .collect()
+            }
             Region::Column(Some(attr)) | Region::Checksums(attr)
                 if reader.resident_vectors(attr).is_some() =>
             {

@@ -256,8 +256,8 @@ impl SegmentReader {
                 let Some(index) = footer.vector_index(attr) else {
                     continue;
                 };
+                let n_bytes = index.codes_bytes();
                 let ranges = [index.scan_codes, index.row_codes];
-                let n_bytes = ranges.iter().map(|range| range.end - range.start).sum();
                 if n_bytes <= cache.spare_bytes() {
                     let copy = |range: Range<u64>| Section::new(range.start, slice(range).to_vec());
                     let codes = ResidentCodes {

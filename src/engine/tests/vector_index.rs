@@ -5,6 +5,7 @@ mod builds;
 mod damage;
 mod history;
 mod searches;
+mod signs;
 mod trees;
 
 use std::collections::BTreeSet;

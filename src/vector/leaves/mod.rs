@@ -28,7 +28,8 @@ pub use build::{
 };
 pub use search::{
     BlockSearch, Cutoffs, HitFinder, HitQuery, JointSearch, LeafData, ListCandidate, ListedBlock,
-    MemoryList, MemoryListQuery, Step, append_blocks, listed_block_bytes,
+    MemoryList, MemoryListQuery, Step, append_blocks, encode_sign_list, listed_block_bytes,
+    sign_centroid_bytes, sign_code_bytes,
 };
 pub use tree::{
     Group, Page, PageLocation, RootKind, StoredLeaf, Tree, decode_partition, encode_partition,

@@ -329,7 +329,7 @@ impl<'a> Encoder<'a> {
 
 /// The sign bits of 32 components.
 #[inline(always)]
-pub(super) fn signs(components: &[f32; 32]) -> [u8; 4] {
+pub(crate) fn signs(components: &[f32; 32]) -> [u8; 4] {
     let mut signs = 0_u32;
     for (bit, r) in components.iter().enumerate() {
         signs |= u32::from(*r > 0.0) << bit;

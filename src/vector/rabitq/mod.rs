@@ -26,8 +26,9 @@ pub use encode::{RowCodeBits, encode_cluster, scan_bytes, step};
 pub use query::{CodeQuery, Estimate, ROUNDING};
 pub use space::Space;
 
-pub(crate) use encode::{add_biases, clear_block, decode as decode_around_zero};
+pub(crate) use encode::{add_biases, clear_block, decode as decode_around_zero, signs};
 pub(crate) use origin::Correction;
+pub(crate) use round::{from_bf16, nearest_bf16};
 pub(crate) use single::{
     ScanEncoder, copy_scan_code, decode_point, has_scan_code, put_scan_code, scan_code_bytes,
     scan_error, snap,

@@ -24,12 +24,12 @@ pub(super) fn max_abs(values: &[f32]) -> f32 {
 }
 
 /// Widens a `bf16` to an `f32`.
-pub(super) fn from_bf16(half: u16) -> f32 {
+pub(crate) fn from_bf16(half: u16) -> f32 {
     f32::from_bits(u32::from(half) << 16)
 }
 
 /// Rounds a finite number to the nearest `bf16`, ties to even.
-pub(super) fn nearest_bf16(x: f32) -> u16 {
+pub(crate) fn nearest_bf16(x: f32) -> u16 {
     let bits = x.to_bits();
     ((bits + 0x7fff + (bits >> 16 & 1)) >> 16) as u16
 }

@@ -10,11 +10,14 @@ use arrow_array::RecordBatch;
 
 use super::executor::{Halves, PairExecutor};
 use super::head::names;
+use super::signs::{SignList, has_sign_list};
+use super::space::{metric_code, read_floats};
 use crate::error::Result;
 use crate::format::frame::{Cursor, corrupt};
 use crate::rows::{self, vectors::VectorColumn};
 use crate::types::{AttrId, DistanceMetric, NamespaceSchema};
 use crate::vector::ivf::{self, Cluster, Clusters, Reach, build};
+use crate::vector::leaves::encode_sign_list;
 use crate::vector::rabitq::{RowCodeBits, Space};
 
 /// Minimum bytes of vectors for an index. An exact scan of this much takes about 50 microseconds.
@@ -27,8 +30,8 @@ const ROW_NUMBER_BYTES: u64 = 4;
 /// Clusters of other segments, by attribute. A new index reuses suitable centroids, so that a search ranks them only once.
 pub type SharedClusters = BTreeMap<AttrId, Arc<VectorClusters>>;
 
-/// Sections of the index file, each with its name prefix.
-pub(super) type Sections = [(&'static str, Vec<u8>); 3];
+/// Sections of the index file and parts of its footer, each with its name prefix.
+pub(super) type Sections = Vec<(&'static str, Vec<u8>)>;
 
 /// Whether `n_vectors` vectors are enough for an index.
 pub fn is_indexed(n_vectors: u64, vector_bytes: usize) -> bool {
@@ -90,6 +93,8 @@ fn build(
         read_vector,
     );
     let head = encode_head(&space, bits, &index);
+    let signs = has_sign_list(n_vectors.into(), space.padded_dims())
+        .then(|| encode_sign_list(&space, &index, &Halves(executor), read_vector));
     let clusters = Clusters::new(&space, bits, index.centroids, index.clusters, index.reach);
     let mut scan = Vec::with_capacity(index.scan.len() + 4 * index.rows.len());
     for cluster in 0..clusters.len() {
@@ -104,11 +109,16 @@ fn build(
             scan.extend_from_slice(&row.to_le_bytes());
         }
     }
-    Some([
+    let mut sections = vec![
         (names::CLUSTERS, head),
         (names::SCAN_CODES, scan),
         (names::ROW_CODES, index.codes),
-    ])
+    ];
+    if let Some(signs) = signs.flatten() {
+        let directory = SignList::encode_directory(&space, clusters.query_norm(), clusters.len());
+        sections.extend([(names::SIGN_CODES, signs), (names::SIGNS, directory)]);
+    }
+    Some(sections)
 }
 
 /// The non-null vectors of several chunks, densely numbered.
@@ -193,15 +203,6 @@ fn encode_head(space: &Space, bits: RowCodeBits, index: &ivf::Index) -> Vec<u8> 
     head
 }
 
-pub(super) fn metric_code(metric: DistanceMetric) -> u32 {
-    match metric {
-        DistanceMetric::Cosine => 1,
-        DistanceMetric::EuclideanSquared => 2,
-        DistanceMetric::DotProduct => 3,
-        DistanceMetric::Manhattan => 4,
-    }
-}
-
 /// The byte ranges of a vector index in the index file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VectorIndex {
@@ -211,6 +212,14 @@ pub struct VectorIndex {
     pub scan_codes: Range<u64>,
     /// The finer codes of its candidates.
     pub row_codes: Range<u64>,
+}
+
+impl VectorIndex {
+    /// Bytes of the scan codes and the row codes together.
+    pub fn codes_bytes(&self) -> u64 {
+        let sections = [&self.scan_codes, &self.row_codes].into_iter();
+        sections.map(|section| section.end - section.start).sum()
+    }
 }
 
 /// The decoded clusters of a vector attribute.
@@ -321,8 +330,7 @@ impl VectorClusters {
 
     /// Bytes of the codes of all clusters.
     pub fn codes_bytes(&self) -> u64 {
-        let sections = self.codes().into_iter();
-        sections.map(|section| section.end - section.start).sum()
+        self.ranges.codes_bytes()
     }
 
     /// The index file range of a cluster's scan codes and row numbers: the input of [`Self::split`].
@@ -393,19 +401,5 @@ impl VectorClusters {
     /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         self.clusters.memory_bytes() as u64
-    }
-}
-
-pub(super) fn read_floats(cursor: &mut Cursor<'_>, count: usize) -> Result<Vec<f32>> {
-    let bytes = cursor.bytes(count.saturating_mul(4))?;
-    let (values, _) = bytes.as_chunks::<4>();
-    let values: Vec<f32> = values
-        .iter()
-        .map(|value| f32::from_le_bytes(*value))
-        .collect();
-    if values.iter().all(|value| value.is_finite()) {
-        Ok(values)
-    } else {
-        Err(cursor.corrupt("centroids", "finite numbers", "others"))
     }
 }

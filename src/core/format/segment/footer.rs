@@ -18,7 +18,8 @@ use super::head::{Column, Head, RowOrder, Span, names};
 use super::id_filter::IdFilter;
 use super::ids::{IdBlock, IdDirectory, IdRead, RowIdRead};
 use super::metadata;
-use super::parts::{Parts, attributes, section, sparse, tenant_codes, texts, vectors};
+use super::parts::{Parts, attributes, section, sign_lists, sparse, tenant_codes, texts, vectors};
+use super::signs::SignList;
 use super::sums::BlockSums;
 use super::tenants::TenantCodes;
 use super::vectors::VectorPages;
@@ -95,6 +96,7 @@ pub struct Footer {
     columns: Vec<Column>,
     id_field: FieldRef,
     vectors: Vec<VectorPages>,
+    sign_lists: BTreeMap<AttrId, Arc<SignList>>,
     tenant_codes: BTreeMap<AttrId, Arc<TenantCodes>>,
     attributes: BTreeMap<AttrId, Arc<AttributeIndex>>,
     sparse: BTreeMap<AttrId, Arc<SparseIndex>>,
@@ -159,6 +161,7 @@ impl Footer {
         let parquet = metadata::decode(key, head.parquet_bytes, Bytes::copy_from_slice(tail))?;
         frame::check_level(key, level, Dialect::of_file(parquet.schema()).level())?;
         let (id_field, columns) = metadata::columns(key, &parquet, &head)?;
+        let vectors = vectors(key, rows, &head, &parts)?;
         let index_bytes = head.sections.values().map(|span| span.1).max().unwrap_or(0);
         Ok(Self {
             key: key.into(),
@@ -179,7 +182,8 @@ impl Footer {
                 parts.get(names::ID_FILTER)?,
                 parts.find(names::ID_CHECKS)?,
             )?,
-            vectors: vectors(key, rows, &head, &parts)?,
+            sign_lists: sign_lists(key, &vectors, &head, &parts)?,
+            vectors,
             tenant_codes: tenant_codes(key, &head, &parts)?,
             attributes: attributes(key, rows, &head, &parts)?,
             sparse: sparse(key, rows, &head, &parts)?,
@@ -211,6 +215,7 @@ impl Footer {
             index_sums: BlockSums::of(&[]),
             ids: IdDirectory::empty(head.id_kind),
             vectors: Vec::new(),
+            sign_lists: BTreeMap::new(),
             tenant_codes: BTreeMap::new(),
             attributes: BTreeMap::new(),
             sparse: BTreeMap::new(),
@@ -326,6 +331,11 @@ impl Footer {
         })
     }
 
+    /// The signs of each vector attribute that has a list of them in the order of the rows.
+    pub fn sign_lists(&self) -> &BTreeMap<AttrId, Arc<SignList>> {
+        &self.sign_lists
+    }
+
     /// The codes of a vector attribute in the order of the tenants, if the segment has them.
     pub fn tenant_codes(&self, attr: AttrId) -> Option<&Arc<TenantCodes>> {
         self.tenant_codes.get(&attr)
@@ -422,6 +432,11 @@ impl Footer {
                 .max(self.parquet_part_bytes)
             + (self.parquet_sums.sums().len() + self.index_sums.sums().len()) * 4
             + self.ids.memory_bytes()
+            + self
+                .sign_lists
+                .values()
+                .map(|list| list.memory_bytes())
+                .sum::<usize>()
             + self
                 .tenant_codes
                 .values()

@@ -15,6 +15,8 @@ pub(super) mod names {
     pub(in super::super) const CLUSTERS: &str = "clusters.";
     pub(in super::super) const SCAN_CODES: &str = "codes.scan.";
     pub(in super::super) const ROW_CODES: &str = "codes.rows.";
+    pub(in super::super) const SIGN_CODES: &str = "codes.signs.";
+    pub(in super::super) const SIGNS: &str = "signs.";
     pub(in super::super) const TENANT_CODES: &str = "codes.tenants.";
     pub(in super::super) const TENANTS: &str = "tenants.";
     pub(in super::super) const PARQUET: &str = "parquet";

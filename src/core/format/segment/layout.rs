@@ -7,11 +7,14 @@ use super::clusters::is_indexed;
 use super::footer::Footer;
 use super::head::names;
 use super::metadata;
+use super::signs::has_sign_list;
 use crate::lsm::Segment;
 use crate::types::{
-    AttrId, AttributeSchema, AttributeType, Bound, IdKind, NamespaceSchema, ScalarType,
+    AttrId, AttributeSchema, AttributeType, Bound, DistanceMetric, IdKind, NamespaceSchema,
+    ScalarType,
 };
 use crate::vector::ivf::cluster_count;
+use crate::vector::leaves::{sign_centroid_bytes, sign_code_bytes};
 use crate::vector::rabitq::{RowCodeBits, scan_bytes};
 
 /// Rows of a Parquet row group.
@@ -38,6 +41,8 @@ pub enum Region {
     ScanCodes(AttrId),
     /// The row codes of all clusters.
     RowCodes(AttrId),
+    /// The signs in the order of the rows, with their centroids.
+    Signs(AttrId),
     /// The positions of a text index.
     Positions(AttrId),
     /// The posting lists of a text index.
@@ -222,6 +227,11 @@ fn vector_sections(
             Region::RowCodes(attr),
             rows * RowCodeBits::Four.row_bytes(padded),
         ));
+        if has_sign_list(rows as u64, padded) {
+            let code_bytes = rows * sign_code_bytes(DistanceMetric::Cosine, padded);
+            let centroid_bytes = n_clusters * sign_centroid_bytes(padded);
+            sections.push((Region::Signs(attr), centroid_bytes + code_bytes));
+        }
         sections.push((
             Region::Centroids(attr),
             n_clusters * (12 + 4 * padded) + 4 * dims,
@@ -237,9 +247,10 @@ fn vector_sections(
 fn file_order(region: Region) -> (u8, Option<AttrId>) {
     match region {
         Region::Column(_) | Region::Ids => (0, None),
-        Region::Checksums(attr) | Region::ScanCodes(attr) | Region::RowCodes(attr) => {
-            (1, Some(attr))
-        }
+        Region::Checksums(attr)
+        | Region::ScanCodes(attr)
+        | Region::RowCodes(attr)
+        | Region::Signs(attr) => (1, Some(attr)),
         Region::Positions(attr)
         | Region::Postings(attr)
         | Region::Terms(attr)
@@ -289,10 +300,11 @@ fn parse_region(section: &str) -> Option<Region> {
         Some("lengths") => Region::Lengths(attr),
         _ => Region::Postings(attr),
     };
-    let kinds: [(&str, &dyn Fn(AttrId) -> Region); 6] = [
+    let kinds: [(&str, &dyn Fn(AttrId) -> Region); 7] = [
         (names::CHECKS, &Region::Checksums),
         (names::SCAN_CODES, &Region::ScanCodes),
         (names::ROW_CODES, &Region::RowCodes),
+        (names::SIGN_CODES, &Region::Signs),
         (names::CLUSTERS, &Region::Centroids),
         (names::ATTRIBUTE, &Region::Index),
         (names::TEXT, &text_region),

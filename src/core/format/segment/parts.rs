@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::head::{Head, names, section_name, text_section_name};
+use super::signs::SignList;
 use super::tenants::TenantCodes;
 use super::vectors::VectorPages;
 use crate::error::Result;
@@ -91,6 +92,24 @@ pub(super) fn tenant_codes(
         }
     }
     Ok(all_codes)
+}
+
+pub(super) fn sign_lists(
+    key: &str,
+    vectors: &[VectorPages],
+    head: &Head,
+    parts: &Parts<'_>,
+) -> Result<BTreeMap<AttrId, Arc<SignList>>> {
+    let mut lists = BTreeMap::new();
+    for pages in vectors {
+        let name = |prefix: &str| format!("{prefix}{}", pages.attr().0);
+        if let Some(directory) = parts.find(&name(names::SIGNS))? {
+            let section = section(key, &head.sections, &name(names::SIGN_CODES))?;
+            let list = SignList::decode(key, (pages.dims(), pages.values()), section, directory)?;
+            lists.insert(pages.attr(), Arc::new(list));
+        }
+    }
+    Ok(lists)
 }
 
 pub(super) fn attributes(

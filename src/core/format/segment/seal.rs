@@ -498,6 +498,7 @@ fn add_codes(
         let section = format!("{name}{}", attr.0);
         match name {
             names::CLUSTERS => clusters = Some((section, bytes)),
+            names::SIGNS => draft.part(section, &bytes),
             _ => draft.section(section, index, &bytes),
         }
     }

@@ -6,7 +6,8 @@ use std::ops::Range;
 
 use arrow_array::RecordBatch;
 
-use super::clusters::{SEED, Vectors, metric_code, read_floats};
+use super::clusters::{SEED, Vectors};
+use super::space::{decode_space, encode_space};
 use crate::error::Result;
 use crate::format::frame::{Cursor, corrupt};
 use crate::index::tenants::{Tenants, key_of};
@@ -87,19 +88,8 @@ impl TenantCodes {
     /// Decodes the directory of the blocks in `section`. Errors: `Corrupted` naming `key`.
     pub(super) fn decode(key: &str, dims: u32, section: Range<u64>, bytes: &[u8]) -> Result<Self> {
         let mut cursor = Cursor::new(key, bytes);
-        let (tenant, seed, code) = (AttrId(cursor.u32()?), cursor.u64()?, cursor.u32()?);
-        let metric = DistanceMetric::ALL
-            .into_iter()
-            .find(|metric| metric_code(*metric) == code);
-        let metric =
-            metric.ok_or_else(|| corrupt(key, "metric of tenants' codes", "1 to 3", code))?;
-        let query_norm = read_floats(&mut cursor, 1)?.pop().unwrap_or_default();
-        let space = Space::new(
-            metric,
-            dims as usize,
-            seed,
-            &read_floats(&mut cursor, dims as usize)?,
-        );
+        let tenant = AttrId(cursor.u32()?);
+        let (space, query_norm) = decode_space(&mut cursor, dims)?;
         let (mut runs, mut n_blocks, mut last_key) = (Vec::new(), 0_u32, 0);
         while !cursor.is_empty() {
             let keys = [cursor.u32()?, cursor.u32()?];
@@ -179,18 +169,9 @@ pub(super) fn build(
     } else {
         0.0
     };
-    let mut directory = [&tenant.0.to_le_bytes()[..], &space.seed().to_le_bytes()].concat();
-    let floats = [&query_norm]
-        .into_iter()
-        .chain(space.mean())
-        .map(|x| x.to_bits());
-    directory.extend(
-        [metric_code(metric)]
-            .into_iter()
-            .chain(floats)
-            .chain(runs)
-            .flat_map(u32::to_le_bytes),
-    );
+    let mut directory = tenant.0.to_le_bytes().to_vec();
+    directory.extend(encode_space(&space, query_norm));
+    directory.extend(runs.into_iter().flat_map(u32::to_le_bytes));
     (section, directory)
 }
 

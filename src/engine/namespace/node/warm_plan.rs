@@ -168,14 +168,16 @@ impl WarmupPlan {
     }
 }
 
-/// The ascending ranges of a segment's own codes that only narrow filters read, because a vector index covers its rows.
+/// The ascending ranges of a segment's own codes that only narrow filters read: its signs, and the rest if a vector index covers its rows.
 /// `segment` is of the current state, since the reader may be older than the index.
 async fn superseded_codes(reader: &SegmentReader, segment: &Segment) -> Result<Vec<Range<u64>>> {
     let footer = reader.footer().await?;
     let indexes = segment.vector_indexes.iter();
+    let sign_lists = footer.sign_lists().values();
     let mut ranges: Vec<Range<u64>> = indexes
         .filter_map(|indexed| footer.vector_index(indexed.index.attribute))
         .flat_map(|sections| [sections.scan_codes, sections.row_codes])
+        .chain(sign_lists.map(|list| list.centroids.start..list.codes.end))
         .collect();
     ranges.sort_by_key(|range| range.start);
     ranges.dedup();

@@ -180,12 +180,22 @@ impl SegmentModel<'_> {
             is_beside_index: self.vector_search.is_beside_index,
             has_far_filter: false,
         };
-        let strategy = Strategy::for_sizes(sizes, segment_search);
-        let centroids = self.trace.region_reads(Region::Centroids(attr));
-        self.trace.read(Stage::Directory, Unit::Pieces, centroids);
+        let sign_bytes = self.trace.layout.bytes(Region::Signs(attr));
+        let strategy = Strategy::without_clusters(sizes.n_rows, sign_bytes, segment_search);
+        let strategy = strategy.unwrap_or_else(|| {
+            let centroids = self.trace.region_reads(Region::Centroids(attr));
+            self.trace.read(Stage::Directory, Unit::Pieces, centroids);
+            Strategy::for_sizes(sizes, segment_search)
+        });
         let n_clusters = sizes.n_clusters as f64;
         let n_probed = match strategy {
             Strategy::ExactScan => return n_matches,
+            Strategy::ScoreSigns => {
+                let signs = self.trace.region_reads(Region::Signs(attr));
+                self.trace.read(Stage::Ranking, Unit::Pieces, signs);
+                work.codes = n_matches as u64;
+                return self.candidates_by_scan_codes(search);
+            }
             Strategy::ScanCodes => n_clusters,
             Strategy::CodesByRow => n_matches.min(n_clusters),
             Strategy::ProbeClusters => sizes.n_probes as f64,

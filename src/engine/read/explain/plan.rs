@@ -309,12 +309,14 @@ async fn describe_access(
         is_beside_index: plan.is_beside_index,
         has_far_filter: false,
     };
+    let by_footer = Strategy::by_footer(&part.reader, nearest.attribute, search);
     let strategy = match part.or_fall_back(clusters)?.flatten() {
         None => "no clusters: its vectors are compared".to_owned(),
-        Some(index) => match Strategy::choose(&index, search) {
+        Some(index) => match by_footer.unwrap_or_else(|| Strategy::choose(&index, search)) {
             Strategy::ExactScan => "so few rows that their vectors are compared".to_owned(),
             Strategy::CodesByRow => "so few rows that the code of each is looked up".to_owned(),
             Strategy::ScanCodes => "all short codes are scanned".to_owned(),
+            Strategy::ScoreSigns => "the short code of each match is scored".to_owned(),
             Strategy::ProbeClusters => format!(
                 "{} of {} clusters are probed if all rows match",
                 (index.clusters).clusters_near(nearest.k as f64, part.miss_rate(nearest.attribute)),

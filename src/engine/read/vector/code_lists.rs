@@ -1,4 +1,4 @@
-//! The search that scans whole lists of 1-bit codes: those of some tenants in a segment, or all of the segment's.
+//! The search that needs only 1-bit codes from a segment: those of some tenants, those of the matches, or all.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,29 +12,73 @@ use super::rerank::rerank;
 use crate::boxed;
 use crate::error::Result;
 use crate::filter::RowMask;
-use crate::format::segment::{TenantCodes, TenantPiece, VectorClusters};
+use crate::format::segment::{Footer, SignList, TenantCodes, TenantPiece, VectorClusters};
 use crate::namespace::{SCANNED_BYTES_MAX, with_segment_context};
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{CandidateRow, Part};
+use crate::types::AttrId;
 use crate::vector::ivf::SearchWork;
 use crate::vector::leaves::{BlockSearch, ListedBlock};
 
-/// The pieces of tenants, and the bytes of clusters, that are scanned in one job: a few MiB.
-const BATCH_PIECES: usize = 32;
+/// The pieces of tenants and of signs, and the bytes of clusters, that are scanned in one job: a few MiB.
+const TENANT_BATCH_PIECES: usize = 32;
+const SIGN_BATCH_PIECES: usize = 128;
 const BATCH_BYTES: u64 = 8 << 20;
 
 /// Codes of one segment that are fetched and scanned together.
 #[derive(Debug)]
 pub(super) enum CodeBatch {
     Tenants(Arc<TenantCodes>, Vec<TenantPiece>),
+    Signs(Arc<SignList>, SignMatches),
     Clusters(Arc<VectorClusters>, Range<usize>),
+}
+
+/// Matching rows in a list of signs.
+#[derive(Debug, Default)]
+pub(super) struct SignMatches {
+    /// The pieces that have their codes, ascending.
+    pieces: Vec<usize>,
+    /// Each row, with the number of its code among those of the pieces.
+    rows: Vec<(u32, usize)>,
 }
 
 impl CodeBatch {
     /// Divides the codes of some tenants.
     pub(super) fn of_tenants(codes: &Arc<TenantCodes>, pieces: &[TenantPiece]) -> Vec<Self> {
         let batch = |pieces: &[TenantPiece]| Self::Tenants(Arc::clone(codes), pieces.to_vec());
-        pieces.chunks(BATCH_PIECES).map(batch).collect()
+        pieces.chunks(TENANT_BATCH_PIECES).map(batch).collect()
+    }
+
+    /// Divides the signs of a segment's matches; `None` if it has no list of signs.
+    pub(super) fn of_signs(
+        footer: &Footer,
+        attribute: AttrId,
+        mask: &RowMask,
+    ) -> Option<Vec<Self>> {
+        let list = footer.sign_lists().get(&attribute)?;
+        let pages = footer.vector_pages(attribute)?;
+        let piece_codes = list.piece_codes();
+        let mut batches = Vec::new();
+        let mut matches = SignMatches::default();
+        // A segment's row count fits in a u32.
+        for row in mask.iter().map(|row| row as u32) {
+            let Some(vector) = pages.value_of(row) else {
+                continue;
+            };
+            let piece = vector as usize / piece_codes;
+            if matches.pieces.last() != Some(&piece) {
+                if matches.pieces.len() == SIGN_BATCH_PIECES {
+                    batches.push(Self::Signs(Arc::clone(list), std::mem::take(&mut matches)));
+                }
+                matches.pieces.push(piece);
+            }
+            let n_earlier_codes = (matches.pieces.len() - 1) * piece_codes;
+            matches
+                .rows
+                .push((row, n_earlier_codes + vector as usize % piece_codes));
+        }
+        batches.push(Self::Signs(Arc::clone(list), matches));
+        Some(batches)
     }
 
     /// Divides all codes of a segment.
@@ -51,9 +95,12 @@ impl CodeBatch {
         batches
     }
 
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         match self {
             Self::Tenants(_, pieces) => pieces.iter().map(|piece| piece.blocks.len() as u64).sum(),
+            Self::Signs(list, matches) => {
+                (matches.pieces.len() * list.piece_codes() * list.code_bytes()) as u64
+            }
             Self::Clusters(clusters, numbers) => {
                 clusters.scan_codes(numbers.end - 1).end - clusters.scan_codes(numbers.start).start
             }
@@ -63,6 +110,7 @@ impl CodeBatch {
     fn query_norm(&self) -> f32 {
         match self {
             Self::Tenants(codes, _) => codes.query_norm,
+            Self::Signs(list, _) => list.query_norm,
             Self::Clusters(clusters, _) => clusters.clusters.query_norm(),
         }
     }
@@ -70,6 +118,7 @@ impl CodeBatch {
     async fn read(&self, part: &Part) -> Result<Vec<Bytes>> {
         match self {
             Self::Tenants(_, pieces) => part.reader.tenant_pieces(pieces).await,
+            Self::Signs(list, matches) => part.reader.signs(list, &matches.pieces).await,
             Self::Clusters(clusters, numbers) => {
                 part.reader.scan_codes(clusters, numbers.clone()).await
             }
@@ -91,6 +140,19 @@ impl CodeBatch {
                     .iter()
                     .flat_map(|run| ListedBlock::all_of_list(&codes.space, run));
                 work.codes = search.scan(list, &codes.space, blocks, is_match);
+            }
+            Self::Signs(signs, matches) => {
+                let centroids = &runs[0];
+                let pieces = &runs[1..];
+                let piece_codes = signs.piece_codes();
+                let code_bytes = signs.code_bytes();
+                let with_code = |&(row, code): &(u32, usize)| {
+                    let start = code % piece_codes * code_bytes;
+                    (row, &pieces[code / piece_codes][start..start + code_bytes])
+                };
+                let mut rows = Vec::from_iter(matches.rows.iter().map(with_code));
+                search.score(list, &signs.space, centroids, &mut rows);
+                work.codes = rows.len() as u64;
             }
             Self::Clusters(clusters, numbers) => {
                 let blocks = numbers.clone().zip(runs).flat_map(|(cluster, run)| {

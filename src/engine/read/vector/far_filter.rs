@@ -70,8 +70,7 @@ pub(super) fn has_resident_codes(
         let Some(index) = segment.footer().vector_index(nearest.attribute) else {
             continue;
         };
-        let sections = [index.scan_codes, index.row_codes];
-        let n_bytes: u64 = sections.iter().map(|range| range.end - range.start).sum();
+        let n_bytes = index.codes_bytes();
         all_bytes += n_bytes;
         let codes = part.reader.resident_codes(nearest.attribute);
         if !codes.is_whole() {

@@ -153,7 +153,14 @@ impl<'a> NearestSearch<'a> {
             EarlyFetch::Centroids => {
                 let mut openings = Vec::new();
                 for reader in filtered_segments {
-                    openings.push(reader.clusters(nearest.attribute, nearest.metric));
+                    openings.push(async {
+                        let footer = reader.footer_alone().await?;
+                        // Signs come with centroids of their own.
+                        match footer.sign_lists().contains_key(&nearest.attribute) {
+                            true => Ok(None),
+                            false => reader.clusters(nearest.attribute, nearest.metric).await,
+                        }
+                    });
                 }
                 drop(join_all(openings).await);
             }

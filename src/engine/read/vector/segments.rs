@@ -48,26 +48,18 @@ struct ClusteredPart {
     strategy: Strategy,
 }
 
-impl ClusteredPart {
-    /// Records the bytes of codes that were read, and schedules their load if the segment is hot.
-    fn record_reads(&self, n_bytes: u64, attribute: AttrId) {
-        let Self {
-            part,
-            clusters,
-            codes,
-            ..
-        } = self;
-        if codes.is_whole() {
-            part.reader.count_codes(n_bytes);
-        } else if let Some(load) = codes.record_reads(n_bytes, clusters.codes_bytes()) {
-            let job = WarmupJob::Codes(
-                part.reader.clone(),
-                attribute,
-                clusters.space.metric(),
-                load,
-            );
-            part.context.warmup.schedule(job);
-        }
+/// Records the bytes that were read in place of a segment's codes of `all_bytes`, and schedules their load if the segment is hot.
+fn record_reads(
+    part: &Part,
+    codes: &ResidentCodes,
+    [n_bytes, all_bytes]: [u64; 2],
+    nearest: NearestQuery<'_>,
+) {
+    if codes.is_whole() {
+        part.reader.count_codes(n_bytes);
+    } else if let Some(load) = codes.record_reads(n_bytes, all_bytes) {
+        let job = WarmupJob::Codes(part.reader.clone(), nearest.attribute, nearest.metric, load);
+        part.context.warmup.schedule(job);
     }
 }
 
@@ -83,44 +75,71 @@ pub(super) async fn search(
     let (mut by_codes, mut by_vectors) = (Vec::with_capacity(parts.len()), Vec::new());
     let mut scanned_parts = Vec::new();
     let mut scanned_batches = Vec::new();
-    let all_clusters = open_all(&parts, nearest).await?;
+    let segment_search = |part: &Part| SegmentSearch {
+        n_matches: part.live_mask.count(),
+        k: nearest.k,
+        place: CodesPlace::of(&part.reader, nearest.attribute),
+        is_beside_index: plan.is_beside_index,
+        has_far_filter: plan.has_far_filter,
+    };
+    let searches = Vec::from_iter(parts.iter().map(segment_search));
+    let by_footer = |(part, search): (&Part, &SegmentSearch)| match nearest.exact {
+        true => Some(Strategy::ExactScan),
+        false => Strategy::by_footer(&part.reader, nearest.attribute, *search),
+    };
+    let early_strategies = Vec::from_iter(parts.iter().zip(&searches).map(by_footer));
+    let all_clusters = open_all(&parts, &early_strategies, nearest).await?;
     if parts.len() >= MANY_SEGMENTS {
         load_codes_at_once(&parts, &all_clusters, nearest.attribute).await;
     }
-    for (part, clusters) in parts.iter().zip(all_clusters) {
-        let Some(clusters) = clusters else {
+    for (position, (part, clusters)) in parts.iter().zip(all_clusters).enumerate() {
+        let search = searches[position];
+        let by_clusters = || Some(Strategy::choose(clusters.as_ref()?, search));
+        let strategy = early_strategies[position].or_else(by_clusters);
+        let Some(strategy) = strategy.filter(|_| !nearest.exact) else {
             by_vectors.push(part.clone());
             continue;
         };
-        let matching = part.live_mask.count();
-        let search = SegmentSearch {
-            n_matches: matching,
-            k: nearest.k,
-            place: CodesPlace::of(&part.reader, nearest.attribute),
-            is_beside_index: plan.is_beside_index,
-            has_far_filter: plan.has_far_filter,
-        };
-        let segment = ClusteredPart {
-            strategy: Strategy::choose(&clusters, search),
-            codes: part.reader.resident_codes(nearest.attribute),
-            part: part.clone(),
-            clusters,
-        };
-        match segment.strategy {
-            Strategy::CodesByRow | Strategy::ProbeClusters => by_codes.push(segment),
-            Strategy::ScanCodes => {
-                let [scan_codes, _] = segment.clusters.codes();
-                segment.record_reads(length(&scan_codes), nearest.attribute);
-                let batches = CodeBatch::of_clusters(&segment.clusters).into_iter();
-                scanned_batches.extend(batches.map(|batch| (scanned_parts.len(), batch)));
-                scanned_parts.push(segment.part);
+        let codes = part.reader.resident_codes(nearest.attribute);
+        let (batches, all_bytes) = match clusters {
+            Some(clusters) if strategy.reads_row_codes() => {
+                by_codes.push(ClusteredPart {
+                    part: part.clone(),
+                    clusters,
+                    codes,
+                    strategy,
+                });
+                continue;
             }
-            Strategy::ExactScan => {
-                if codes_spare_reads(matching, nearest.k) {
-                    segment.record_reads(matching as u64 * VECTOR_READ_BYTES, nearest.attribute);
-                }
-                by_vectors.push(segment.part);
+            Some(clusters) => {
+                let is_scanned = strategy == Strategy::ScanCodes;
+                let batches = is_scanned.then(|| CodeBatch::of_clusters(&clusters));
+                (batches, clusters.codes_bytes())
             }
+            None => {
+                let footer = Box::pin(part.reader.footer_alone()).await?;
+                let is_scored = strategy == Strategy::ScoreSigns;
+                let of_signs = || CodeBatch::of_signs(&footer, nearest.attribute, &part.live_mask);
+                let index = footer.vector_index(nearest.attribute);
+                let all_bytes = index.map_or(0, |index| index.codes_bytes());
+                (is_scored.then(of_signs).flatten(), all_bytes)
+            }
+        };
+        if let Some(batches) = batches {
+            let n_bytes = batches.iter().map(CodeBatch::bytes).sum();
+            record_reads(part, &codes, [n_bytes, all_bytes], nearest);
+            scanned_batches.extend(
+                batches
+                    .into_iter()
+                    .map(|batch| (scanned_parts.len(), batch)),
+            );
+            scanned_parts.push(part.clone());
+        } else {
+            if codes_spare_reads(search.n_matches, nearest.k) {
+                let n_bytes = search.n_matches as u64 * VECTOR_READ_BYTES;
+                record_reads(part, &codes, [n_bytes, all_bytes], nearest);
+            }
+            by_vectors.push(part.clone());
         }
     }
     let exact_scans = stream::iter(by_vectors)
@@ -175,22 +194,25 @@ async fn load_codes_at_once(
     }
 }
 
-/// Opens the clusters of each segment, concurrently. No future is created if none needs I/O.
+/// Opens the clusters of each segment that has no strategy yet, concurrently. No future is created if none needs I/O.
 async fn open_all(
     parts: &[Part],
+    strategies: &[Option<Strategy>],
     nearest: NearestQuery<'_>,
 ) -> Result<Vec<Option<Arc<VectorClusters>>>> {
-    if nearest.exact {
-        return Ok(vec![None; parts.len()]);
+    let cached = |(part, strategy): (&Part, &Option<Strategy>)| match strategy {
+        Some(_) => Some(None),
+        None => part.reader.cached_clusters(nearest.attribute).map(Some),
+    };
+    if let Some(clusters) = parts.iter().zip(strategies).map(cached).collect() {
+        return Ok(clusters);
     }
-    let cached_clusters: Vec<_> = parts
-        .iter()
-        .map(|part| part.reader.cached_clusters(nearest.attribute))
-        .collect();
-    if cached_clusters.iter().all(Option::is_some) {
-        return Ok(cached_clusters);
-    }
-    let openings = stream::iter(0..parts.len()).map(|position| open(&parts[position], nearest));
+    let openings = stream::iter(0..parts.len()).map(|position| async move {
+        match strategies[position] {
+            Some(_) => Ok(None),
+            None => open(&parts[position], nearest).await,
+        }
+    });
     Box::pin(openings.buffered(SEGMENT_CONCURRENCY).try_collect()).await
 }
 
@@ -293,7 +315,8 @@ async fn search_by_codes(
         }
     }
     for (segment, n_bytes) in indexed.iter().zip(read_bytes) {
-        segment.record_reads(n_bytes, nearest.attribute);
+        let sizes = [n_bytes, segment.clusters.codes_bytes()];
+        record_reads(&segment.part, &segment.codes, sizes, nearest);
     }
     indexed[0].part.context.count_work(search.work());
     let candidates = search.finish().into_iter().map(|candidate| CandidateRow {

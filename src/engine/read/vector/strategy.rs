@@ -1,4 +1,4 @@
-//! The way to search one segment by its own clusters, which can be chosen only once its directory is open. Pure.
+//! The way to search one segment by its own codes, which can be chosen only once its footer, and usually its centroids, are open. Pure.
 
 use super::inputs::ROWS_LOOKED_UP_MAX;
 use crate::format::segment::VectorClusters;
@@ -28,6 +28,8 @@ pub(in crate::read) enum Strategy {
     ProbeClusters,
     /// Scan the 1-bit codes of all rows, and no finer ones: a quarter of the bytes, for more candidates.
     ScanCodes,
+    /// Score the signs of each matching row, which are fewer bytes still and need no clusters.
+    ScoreSigns,
 }
 
 /// The place from which a search would read the codes of a segment.
@@ -88,7 +90,51 @@ pub(in crate::read) struct SearchSizes {
     pub(in crate::read) code_bytes: u64,
 }
 
+impl SegmentSearch {
+    /// Whether fetching the 1-bit codes of all rows is cheaper than fetching the clusters with the nearest matches.
+    fn is_narrow_and_remote(self, n_rows: usize) -> bool {
+        self.place.is_remote() && self.n_matches * SCANNED_SELECTIVITY_DIVISOR < n_rows
+    }
+
+    /// Whether fetching the vectors of the matches is cheaper than fetching so many bytes of codes.
+    fn are_vectors_cheaper(self, code_bytes: u64) -> bool {
+        let is_few =
+            self.n_matches as u64 * REQUEST_BYTES <= code_bytes || self.n_matches <= self.k;
+        is_few && self.n_matches <= ROWS_LOOKED_UP_MAX
+    }
+}
+
 impl Strategy {
+    /// The strategy for a segment with `sign_bytes` in its list of signs, if the clusters have no say in it.
+    pub(in crate::read) fn without_clusters(
+        n_rows: usize,
+        sign_bytes: u64,
+        search: SegmentSearch,
+    ) -> Option<Self> {
+        let is_listed = (1..=SCANNED_BYTES_MAX).contains(&sign_bytes);
+        (is_listed && search.is_narrow_and_remote(n_rows)).then(|| {
+            match search.are_vectors_cheaper(sign_bytes) {
+                true => Self::ExactScan,
+                false => Self::ScoreSigns,
+            }
+        })
+    }
+
+    /// Like [`Self::without_clusters`], by the cached footer of a segment.
+    pub(in crate::read) fn by_footer(
+        reader: &SegmentReader,
+        attribute: AttrId,
+        search: SegmentSearch,
+    ) -> Option<Self> {
+        let n_rows = reader.segment().rows as usize;
+        // Spares most searches the lookup of the footer.
+        let segment = search
+            .is_narrow_and_remote(n_rows)
+            .then(|| reader.cached())??;
+        let list = segment.footer().sign_lists().get(&attribute)?;
+        Self::without_clusters(n_rows, list.codes.end - list.centroids.start, search)
+    }
+
     /// Chooses the strategy for a segment with these clusters.
     pub(in crate::read) fn choose(vector_clusters: &VectorClusters, search: SegmentSearch) -> Self {
         let clusters = &vector_clusters.clusters;
@@ -122,12 +168,8 @@ impl Strategy {
         let has_few_probes = PROBE_BYTES_FACTOR * sizes.n_probes < sizes.n_clusters;
         let are_probes_cheaper =
             is_probed && sizes.scan_code_bytes > SCANNED_BYTES_MAX && has_few_probes;
-        if place.is_remote()
-            && n_matches * SCANNED_SELECTIVITY_DIVISOR < sizes.n_rows
-            && !are_probes_cheaper
-        {
-            let are_vectors_cheaper = n_matches as u64 * REQUEST_BYTES <= sizes.scan_code_bytes;
-            if (are_vectors_cheaper || n_matches <= k) && n_matches <= ROWS_LOOKED_UP_MAX {
+        if search.is_narrow_and_remote(sizes.n_rows) && !are_probes_cheaper {
+            if search.are_vectors_cheaper(sizes.scan_code_bytes) {
                 return Self::ExactScan;
             }
             return Self::ScanCodes;
@@ -211,6 +253,34 @@ mod tests {
         ] {
             let found = strategy(matching, n_probes, CodesPlace::RemoteStore);
             assert_eq!(found, expected, "{matching} rows, {n_probes} probes");
+        }
+    }
+
+    #[test]
+    fn selective_filter_on_a_remote_store_needs_no_clusters_if_the_signs_fit_one_round_trip() {
+        for (matching, sign_bytes, place, expected) in [
+            (
+                100,
+                9 << 20,
+                CodesPlace::RemoteStore,
+                Some(Strategy::ExactScan),
+            ),
+            (
+                28_000,
+                9 << 20,
+                CodesPlace::RemoteStore,
+                Some(Strategy::ScoreSigns),
+            ),
+            (29_000, 9 << 20, CodesPlace::RemoteStore, None),
+            (28_000, 49 << 20, CodesPlace::RemoteStore, None),
+            (28_000, 0, CodesPlace::RemoteStore, None),
+            (28_000, 9 << 20, CodesPlace::Memory, None),
+        ] {
+            let found = Strategy::without_clusters(256_000, sign_bytes, search(matching, place));
+            assert_eq!(
+                found, expected,
+                "{matching} rows, {sign_bytes} bytes, {place:?}"
+            );
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::block_scan::{CodeBlock, ProbedBlock};
 use super::shortlist::{Cutoffs, Hit, Shortlist};
+use super::sign_list::score_signs;
 use crate::clustering::kmeans::chosen_rows;
 use crate::clustering::outliers;
 use crate::ivf::{Clusters, deviations};
@@ -189,6 +190,17 @@ impl BlockSearch {
         self.n_codes += n_codes;
         self.shortlist.widen(self.n_codes);
         n_codes
+    }
+
+    /// Scores matching rows of the list with the number `list`, given with their codes from [`super::encode_sign_list`].
+    pub fn score(&mut self, list: u32, space: &Space, centroids: &[u8], rows: &mut [(u32, &[u8])]) {
+        self.n_codes += rows.len() as u64;
+        self.shortlist.widen(self.n_codes);
+        let query = (&self.vector[..], self.deviations);
+        score_signs(space, query, centroids, rows, |hit| {
+            self.shortlist
+                .offer(Hit { index: list, ..hit }, &mut |_| true);
+        });
     }
 
     /// Returns the list and the number of each row to rerank by exact distance, likeliest first.

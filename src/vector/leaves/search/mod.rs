@@ -9,6 +9,7 @@ mod memory_list;
 mod rejected;
 mod scan;
 mod shortlist;
+mod sign_list;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ pub use self::block_list::{BlockSearch, ListedBlock, append_blocks, listed_block
 pub use self::hits::{HitFinder, HitQuery, LeafData};
 pub use self::memory_list::{ListCandidate, MemoryList, MemoryListQuery};
 pub use self::shortlist::Cutoffs;
+pub use self::sign_list::{encode_sign_list, sign_centroid_bytes, sign_code_bytes};
 
 /// Lower miss rates count as this one, which keeps error bounds finite.
 const MIN_MISS_RATE: f64 = 1e-9;

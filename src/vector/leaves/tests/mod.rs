@@ -9,6 +9,7 @@ mod hits;
 mod joint;
 mod memory_tree;
 mod search;
+mod signs;
 mod tree;
 
 use std::sync::Arc;
