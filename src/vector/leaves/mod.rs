@@ -2,7 +2,7 @@
 //!
 //! Rows are clustered into *leaves* of 64 to 128, and each is *spilled* to up to three more. A leaf is one range of 1-bit codes
 //! and row numbers. A [`Tree`] has the centroids. A search ranks the leaves, scans them until the stop rule ends the search, and
-//! returns the rows whose exact distances are needed (`docs/decisions/0023-one-tree-for-an-attribute.md`).
+//! returns the rows whose exact distances are needed (`docs/decisions/0030-one-tree-at-every-size.md`).
 //!
 //! Owns: the layout of the tree and the leaves, their construction from a stream of rows, and the search.
 //! Must not know: files, caches, threads, documents; bytes of leaves are handed in. Read first: [`Tree`], then
