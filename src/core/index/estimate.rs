@@ -123,8 +123,8 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
         (Verdict::Always, _) => 1.0,
         (Verdict::Never, _) => 0.0,
         (_, BoundFilter::And(children)) => {
-            let shares = children
-                .iter()
+            let shares = conjuncts(children)
+                .into_iter()
                 .map(|child| (child, child_selectivity(child)));
             conjunction_share(shares, stats).max(1.0 / n_rows as f64)
         }
@@ -181,6 +181,18 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
         _ => DEFAULT_SELECTIVITY,
     };
     Estimate::new(share, 0).share
+}
+
+/// The conditions of a conjunction and of those within it. A range that is written as SQL has its bounds on two levels.
+fn conjuncts(children: &[BoundFilter]) -> Vec<&BoundFilter> {
+    let mut conditions = Vec::new();
+    for child in children {
+        match child {
+            BoundFilter::And(grandchildren) => conditions.extend(conjuncts(grandchildren)),
+            _ => conditions.push(child),
+        }
+    }
+    conditions
 }
 
 /// Combines the selectivities of a conjunction's children. They count as independent, except for the bounds of one numeric attribute.

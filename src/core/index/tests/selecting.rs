@@ -317,10 +317,15 @@ fn selectivity_of_a_range_with_two_bounds_is_its_width_and_at_least_one_integer(
     };
     for (low, high, expected_share) in [(400, 500, 0.1), (100, 900, 0.8), (500, 500, 1.0 / 1_001.0)]
     {
-        let bounds = vec![bound(Comparison::Gte, low), bound(Comparison::Lte, high)];
-        let range = BoundFilter::And(bounds);
-        let share = selectivity(&range, &stats, 10_000, &|_| IndexCoverage::Not);
-        let is_close = (share - expected_share).abs() < 1e-9;
-        assert!(is_close, "{low} to {high}: {share}");
+        let lower = bound(Comparison::Gte, low);
+        let upper = bound(Comparison::Lte, high);
+        let is_present = BoundFilter::Not(Box::new(BoundFilter::Missing(ATTR)));
+        let upper_as_in_sql = BoundFilter::And(vec![upper.clone(), is_present]);
+        for upper in [upper, upper_as_in_sql] {
+            let range = BoundFilter::And(vec![lower.clone(), upper]);
+            let share = selectivity(&range, &stats, 10_000, &|_| IndexCoverage::Not);
+            let is_close = (share - expected_share).abs() < 1e-9;
+            assert!(is_close, "{range:?}: {share}");
+        }
     }
 }
