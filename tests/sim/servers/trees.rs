@@ -219,6 +219,25 @@ async fn kill_after(n_indexed: u64, victim: usize, n_done: u64) -> bool {
     has_ended
 }
 
+#[test]
+fn small_build_of_a_dead_server_is_taken_over_once_its_claim_expires() {
+    in_virtual_time(async {
+        let mut servers = start(1, &[All], scale_down).await;
+        add_rows(&servers, 0..400, 100).await;
+        while n_tasks(&servers.nodes[0]) == 0 {
+            sleep_ms(1).await;
+        }
+        servers.nodes[0].crash(&servers.world);
+        servers.add_with(All, scale_down).await;
+        let successor = &servers.nodes[1];
+        let any_rows = query(None, Consistency::Strong);
+        let reply = successor.engine.query_one(&name_of(1), any_rows).await;
+        reply.expect("rows");
+        sleep_ms(30_000).await;
+        assert_eq!(successor.metrics.index_build.rows_total.get(), 400);
+    });
+}
+
 /// As if the claims were for terabytes: their timeout by size does not end within a test.
 fn with_patience_of_a_day(options: &mut EngineOptions) {
     scale_down(options);

@@ -20,6 +20,7 @@ use futures::FutureExt;
 
 use self::build::{BuildWork, build_claimed};
 use super::claims::abort_claim;
+use super::claims::expired_compaction_claims;
 use super::collect::consider_collection;
 use super::commit::commit_with;
 use super::index_build::busy_retry_ms;
@@ -156,8 +157,10 @@ async fn wait_until_quiet(namespace: &Namespace) {
             continue;
         }
         let view = namespace.view();
+        // The claim of a dead server is no merge to wait for.
+        let n_expired = expired_compaction_claims(namespace, &view.state).len();
         let is_merging =
-            !view.state.merging.is_empty() || namespace.due_compaction(&view).is_some();
+            view.state.merging.len() > n_expired || namespace.due_compaction(&view).is_some();
         if !is_merging && segment_ids(&view) == earlier_ids {
             return;
         }
