@@ -38,7 +38,7 @@ impl MemberRows {
     }
 }
 
-/// The positions of one member's rows.
+/// The numbers, or the positions, of one member's rows.
 #[derive(Debug)]
 struct Span {
     start: u32,
@@ -46,13 +46,27 @@ struct Span {
     member: usize,
 }
 
+/// The member and the row at an offset among ascending spans.
+#[inline]
+fn find_row(spans: &[Span], offset: u32) -> Option<(usize, u32)> {
+    let n_before = spans.partition_point(|span| span.start <= offset);
+    let span = &spans[n_before.checked_sub(1)?];
+    let row = offset - span.start;
+    (row < span.n_rows).then_some((span.member, row))
+}
+
 /// The member and row of each number.
+///
+/// Only rows that a compaction has moved are in a table. A lookup in a large table misses the processor's caches, and one small merge
+/// must not cost that for all rows.
 #[derive(Debug)]
 pub struct Addresses {
-    /// The position of each number. Empty until a compaction moves rows: numbers are then positions.
+    /// The numbers of the members whose rows have not moved, ascending.
+    unmoved: Vec<Span>,
+    /// The position of each number from `first_moved_number` on, and the positions of the other members.
     positions: Vec<u32>,
-    /// Ascending.
-    spans: Vec<Span>,
+    first_moved_number: u32,
+    moved: Vec<Span>,
     /// For each member, its covered rows; `None` if all are.
     covered_rows: Vec<Option<RowMask>>,
 }
@@ -60,57 +74,62 @@ pub struct Addresses {
 impl Addresses {
     /// Combines the members of an index, each given with the row count of its segment.
     pub(super) fn new(members: &[(MemberRows, u32)]) -> Self {
-        let is_listed = |(rows, _): &(MemberRows, u32)| matches!(rows, MemberRows::Listed(_));
-        let has_table = members.iter().any(is_listed);
-        let ends = members.iter().map(|(rows, n_rows)| rows.end(*n_rows));
-        let n_numbers = ends.max().filter(|_| has_table).unwrap_or(0);
-        let mut positions = vec![NO_POSITION; n_numbers as usize];
-        let (mut spans, mut covered_rows, mut end) = (Vec::new(), Vec::new(), 0);
+        let row_maps = members.iter().filter_map(|(rows, _)| match rows {
+            MemberRows::From(_) => None,
+            MemberRows::Listed(entries) => Some((entries.first()?.number, entries.last()?.number)),
+        });
+        let first_moved_number = row_maps.clone().map(|(first, _)| first).min().unwrap_or(0);
+        let end = row_maps.map(|(_, last)| last + 1).max().unwrap_or(0);
+        let mut addresses = Self {
+            unmoved: Vec::new(),
+            positions: vec![NO_POSITION; (end - first_moved_number) as usize],
+            first_moved_number,
+            moved: Vec::new(),
+            covered_rows: Vec::new(),
+        };
         for (member, (rows, n_rows)) in members.iter().enumerate() {
-            let start = match rows {
-                MemberRows::From(first_number) if !has_table => *first_number,
-                _ => end,
-            };
-            end = start + n_rows;
-            if has_table {
-                rows.for_each(*n_rows, |entry| {
-                    positions[entry.number as usize] = start + entry.row;
-                });
-            }
-            covered_rows.push(match rows {
-                MemberRows::Listed(entries) if entries.len() < *n_rows as usize => {
-                    let mut mask = RowMask::none(*n_rows as usize);
-                    rows.for_each(*n_rows, |entry| mask.set(entry.row as usize, true));
-                    Some(mask)
-                }
-                _ => None,
-            });
-            spans.push(Span {
+            let span = |start| Span {
                 start,
                 n_rows: *n_rows,
                 member,
+            };
+            let entries = match rows {
+                MemberRows::From(first_number) => {
+                    addresses.unmoved.push(span(*first_number));
+                    addresses.covered_rows.push(None);
+                    continue;
+                }
+                MemberRows::Listed(entries) => entries,
+            };
+            let start = addresses
+                .moved
+                .last()
+                .map_or(0, |last| last.start + last.n_rows);
+            addresses.moved.push(span(start));
+            for entry in entries {
+                addresses.positions[(entry.number - first_moved_number) as usize] =
+                    start + entry.row;
+            }
+            let covered_rows = (entries.len() < *n_rows as usize).then(|| {
+                let mut mask = RowMask::none(*n_rows as usize);
+                entries
+                    .iter()
+                    .for_each(|entry| mask.set(entry.row as usize, true));
+                mask
             });
+            addresses.covered_rows.push(covered_rows);
         }
-        spans.sort_unstable_by_key(|span| span.start);
-        Self {
-            positions,
-            spans,
-            covered_rows,
-        }
+        addresses.unmoved.sort_unstable_by_key(|span| span.start);
+        addresses
     }
 
     /// The member and the row of a number; `None` if the row is in no segment any more.
     #[inline]
     pub fn get(&self, row_number: u32) -> Option<(usize, u32)> {
-        let position = if self.positions.is_empty() {
-            row_number
-        } else {
-            *self.positions.get(row_number as usize)?
-        };
-        let n_before = self.spans.partition_point(|span| span.start <= position);
-        let span = &self.spans[n_before.checked_sub(1)?];
-        let row = position - span.start;
-        (row < span.n_rows).then_some((span.member, row))
+        find_row(&self.unmoved, row_number).or_else(|| {
+            let offset = row_number.checked_sub(self.first_moved_number)?;
+            find_row(&self.moved, *self.positions.get(offset as usize)?)
+        })
     }
 
     /// Counts the rows of `mask` that the index covers in a member.
@@ -136,7 +155,8 @@ impl Addresses {
     pub(super) fn memory_bytes(&self) -> u64 {
         let masks = self.covered_rows.iter().flatten();
         let mask_bytes: usize = masks.map(|mask| size_of_val(mask.words())).sum();
-        (size_of_val(&*self.positions) + size_of_val(&*self.spans) + mask_bytes) as u64
+        let span_bytes = size_of_val(&*self.unmoved) + size_of_val(&*self.moved);
+        (size_of_val(&*self.positions) + span_bytes + mask_bytes) as u64
     }
 }
 
@@ -161,5 +181,21 @@ mod tests {
         assert_eq!(addresses.count_covered(2, &mask), 2);
         assert_eq!(Vec::from_iter(addresses.uncovered(2, &mask).iter()), [1]);
         assert_eq!(addresses.uncovered(0, &RowMask::all(2)).count(), 0);
+    }
+
+    #[test]
+    fn merge_of_a_few_rows_needs_no_table_of_all_rows() {
+        let n_unmoved = 50_000_000;
+        let entries =
+            [(n_unmoved, 1), (n_unmoved + 2, 0)].map(|(number, row)| NumberedRow { number, row });
+        let members = [
+            (MemberRows::From(0), n_unmoved),
+            (MemberRows::Listed(entries.to_vec()), 2),
+        ];
+        let addresses = Addresses::new(&members);
+        assert!(addresses.memory_bytes() < 100);
+        let found =
+            [7, n_unmoved, n_unmoved + 1, n_unmoved + 2].map(|number| addresses.get(number));
+        assert_eq!(found, [Some((0, 7)), Some((1, 1)), None, Some((1, 0))]);
     }
 }
