@@ -1,7 +1,7 @@
 //! Reads a segment's vectors page by page, in prefetched windows.
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use crate::error::{Error, Fact, Result};
 use crate::filter::RowMask;
 use crate::format::segment::{Footer, TenantPiece, VectorPage, VectorPages};
 use crate::rows::vectors::decode;
-use crate::store::cache::Purpose;
+use crate::store::cache::{MemoryRange, Purpose};
 use crate::types::{AttrId, VectorElement};
 use crate::vector::kernel::prefetch;
 
@@ -70,13 +70,13 @@ impl VectorPiece {
 
 /// The vectors of arbitrary rows.
 #[derive(Debug)]
-pub struct RowVectors {
+pub struct RowVectors<B = Bytes> {
     element: VectorElement,
     /// Rows that have a vector, and its bytes.
-    rows: Vec<(u32, Bytes)>,
+    rows: Vec<(u32, B)>,
 }
 
-impl RowVectors {
+impl<B: Deref<Target = [u8]>> RowVectors<B> {
     /// The total size in bytes.
     pub fn bytes(&self) -> u64 {
         self.rows.iter().map(|(_, bytes)| bytes.len() as u64).sum()
@@ -176,18 +176,24 @@ impl SegmentReader {
             .collect())
     }
 
-    /// Like `row_vectors`, if all of them are in memory.
-    pub fn cached_row_vectors(&self, attr: AttrId, rows: &[u32]) -> Option<RowVectors> {
+    /// Like `row_vectors`, if all of them are in memory. They are prefetched, so use them at once.
+    pub fn cached_row_vectors(
+        &self,
+        attr: AttrId,
+        rows: &[u32],
+    ) -> Option<RowVectors<MemoryRange>> {
         let files = self.open_in_memory()?;
         let pages = files.footer.vector_pages(attr)?;
+        // Located first, since the cache's locks keep misses in the processor's cache from overlapping.
+        let ranges = rows.iter().map(|row| pages.range_of(*row));
+        let ranges: Vec<Range<u64>> = ranges.collect::<Option<_>>()?;
         let mut vectors = RowVectors {
             element: pages.element(),
             rows: Vec::with_capacity(rows.len()),
         };
-        for row in rows {
-            let bytes = self
-                .cache()
-                .range_in_memory(&files.parquet, &pages.range_of(*row)?)?;
+        let lookups = self.cache().ranges_in_memory(&files.parquet, &ranges);
+        for (row, bytes) in rows.iter().zip(lookups) {
+            let bytes = bytes?;
             prefetch(&bytes);
             vectors.rows.push((*row, bytes));
         }

@@ -1,5 +1,6 @@
 //! Exact distances from the full vectors of segments, for all matching rows or for candidates selected by codes.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use futures::future;
@@ -119,7 +120,13 @@ pub(super) async fn rerank_locally(
     candidates.sort_by_key(|candidate| candidate.segment);
     let mut all_rows: Vec<u32> = candidates.iter().map(|candidate| candidate.row).collect();
     let (mut in_memory, mut to_fetch, mut later_rows) = (Vec::new(), Vec::new(), &mut all_rows[..]);
-    let mut in_cache = Vec::new();
+    let query = &PreparedQuery::new(nearest.metric, nearest.vector);
+    let segment_top = |part: &Part, top_rows: TopK<u32, f64>| SegmentTop::Nearest {
+        segment_number: part.segment_number,
+        top_rows: top_rows.into_sorted(),
+        by_codes: true,
+    };
+    let mut tops = Vec::new();
     let is_small = candidates.len() * size_of_val(nearest.vector) <= RERANKED_IN_PLACE_BYTES;
     for same_segment in candidates.chunk_by(|a, b| a.segment == b.segment) {
         let rows = later_rows
@@ -149,32 +156,17 @@ pub(super) async fn rerank_locally(
                 let cached =
                     is_small.then(|| part.reader.cached_row_vectors(nearest.attribute, rows));
                 match cached.flatten() {
-                    Some(vectors) => in_cache.push((part, vectors)),
+                    Some(vectors) => {
+                        tops.push(segment_top(part, nearest_among(query, &vectors, nearest.k)));
+                    }
                     None => to_fetch.push((part, &*rows)),
                 }
             }
         }
     }
-    let query = &PreparedQuery::new(nearest.metric, nearest.vector);
-    let segment_top = |part: &Part, top_rows| SegmentTop::Nearest {
-        segment_number: part.segment_number,
-        top_rows,
-        by_codes: true,
-    };
-    let mut tops: Vec<SegmentTop> = in_memory
-        .into_iter()
-        .map(|(part, rows, vectors)| {
-            segment_top(
-                part,
-                compare_resident(part, &vectors, query, rows, nearest.k).into_sorted(),
-            )
-        })
-        .collect();
-    for (part, vectors) in in_cache {
-        tops.push(segment_top(
-            part,
-            nearest_among(query, &vectors, nearest.k).into_sorted(),
-        ));
+    for (part, rows, vectors) in in_memory {
+        let top_rows = compare_resident(part, &vectors, query, rows, nearest.k);
+        tops.push(segment_top(part, top_rows));
     }
     let fetches = to_fetch.into_iter().map(|(part, rows)| async move {
         let in_segment = likely_candidates
@@ -184,7 +176,7 @@ pub(super) async fn rerank_locally(
         likely_rows.sort_unstable();
         let top_rows = compare_rows(part, query, nearest, rows, &likely_rows).await;
         let top_rows = top_rows.map_err(|error| with_segment_context(error, part.reader.segment()));
-        top_rows.map(|top_rows| segment_top(part, top_rows.into_sorted()))
+        top_rows.map(|top_rows| segment_top(part, top_rows))
     });
     tops.extend(future::try_join_all(fetches).await?);
     Ok(tops)
@@ -242,7 +234,11 @@ async fn compare_rows(
     part.context.compute.run_sized(n_bytes, compare).await
 }
 
-fn nearest_among(query: &PreparedQuery, vectors: &RowVectors, k: usize) -> TopK<u32, f64> {
+fn nearest_among(
+    query: &PreparedQuery,
+    vectors: &RowVectors<impl Deref<Target = [u8]>>,
+    k: usize,
+) -> TopK<u32, f64> {
     let mut top_rows = TopK::new(k);
     vectors.for_each(|row, vector| {
         if vector.len() == query.dims() {

@@ -16,14 +16,6 @@ pub enum MemberRows {
 }
 
 impl MemberRows {
-    /// The number after its highest, in a segment of `n_rows` rows.
-    pub fn end(&self, n_rows: u32) -> u32 {
-        match self {
-            Self::From(first_number) => first_number + n_rows,
-            Self::Listed(rows) => rows.last().map_or(0, |row| row.number + 1),
-        }
-    }
-
     /// Calls `visit` with each covered row of a segment of `n_rows` rows.
     pub fn for_each(&self, n_rows: u32, visit: impl FnMut(NumberedRow)) {
         match self {

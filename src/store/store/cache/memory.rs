@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use foyer_memory::{Cache, CacheBuilder, S3FifoConfig};
+use foyer_memory::{Cache, CacheBuilder, CacheEntry, S3FifoConfig};
 
 use super::PartKey;
 use crate::types::lock::Mutex;
@@ -15,6 +15,9 @@ const ENTRY_OVERHEAD_BYTES: usize = 256;
 const SHARD_BYTES_MIN: usize = 64 << 20;
 
 const SHARDS_MAX: usize = 16;
+
+/// A part of a file that stays readable while it is held, even if it is evicted.
+pub(super) type HeldPart = CacheEntry<PartKey, Bytes>;
 
 /// A size-bounded cache of verified blocks. S3-FIFO evicts blocks read only once first, which makes it scan resistant.
 ///
@@ -68,7 +71,12 @@ impl MemoryTier {
     }
 
     pub(super) fn get(&self, key: &PartKey) -> Option<Bytes> {
-        self.blocks.get(key).map(|entry| entry.value().clone())
+        self.hold(key).map(|part| part.value().clone())
+    }
+
+    /// Like [`Self::get`], without the miss in the processor's cache that a clone of the bytes costs.
+    pub(super) fn hold(&self, key: &PartKey) -> Option<HeldPart> {
+        self.blocks.get(key)
     }
 
     /// Whether a block is cached. Does not count as an access.

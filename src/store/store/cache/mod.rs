@@ -71,6 +71,7 @@ pub use disk::{ClearStamp, Disk, DiskRule, StoredPart};
 #[cfg(feature = "disk-cache")]
 pub use folder::CacheFolder;
 pub use pieces::SummedPiece;
+pub use presence::MemoryRange;
 pub use rule::ReadRule;
 pub use share::{Purpose, ScanShare};
 pub use whole::WholeFetch;

@@ -322,7 +322,7 @@ impl BlockCache {
     }
 }
 
-fn key(file: &CachedFile, range: &Range<u64>) -> PartKey {
+pub(super) fn key(file: &CachedFile, range: &Range<u64>) -> PartKey {
     PartKey {
         hash: file.hash,
         part: Part::Piece(range.start),

@@ -563,3 +563,29 @@ async fn checksummed_read_may_span_more_blocks_than_the_read_limit() {
     let read = cache.read_checksummed(&file, &pieces, 0, sums).await;
     assert_eq!(read.expect("all of them").len(), pieces.len());
 }
+
+#[tokio::test]
+async fn ranges_are_found_in_memory_whichever_form_precedes_them() {
+    let setup = Setup::new().await;
+    let in_block = 10..200;
+    let across_blocks = BLOCK - 50..BLOCK + 50;
+    let piece = 5 * BLOCK + 7..5 * BLOCK + 99;
+    let partly_absent = 2 * BLOCK - 50..2 * BLOCK + 50;
+    let past_the_end = BYTES - 1..BYTES + 1;
+    setup.read(0..2 * BLOCK).await.expect("blocks are read");
+    let pieces = [piece.clone()];
+    let read = setup.cache.read_pieces(&setup.file, &pieces).await;
+    read.expect("the piece is read");
+    let present = [in_block, across_blocks, piece];
+    let all = [&present[..], &[partly_absent, past_the_end]].concat();
+    for first in &all {
+        for second in &all {
+            let ranges = [first.clone(), second.clone()];
+            let lookups = setup.cache.ranges_in_memory(&setup.file, &ranges);
+            for (range, found) in ranges.iter().zip(lookups) {
+                let expected = present.contains(range).then(|| setup.slice(range.clone()));
+                assert_eq!(found.as_deref(), expected.as_deref(), "{ranges:?}");
+            }
+        }
+    }
+}
