@@ -176,7 +176,7 @@ impl SegmentReader {
             .collect())
     }
 
-    /// Like `row_vectors`, if all of them are in memory. They are prefetched, so use them at once.
+    /// Like `row_vectors`, if the vectors of all rows are in memory. Prefetches the vectors, so compare them at once.
     pub fn cached_row_vectors(
         &self,
         attr: AttrId,
@@ -184,7 +184,8 @@ impl SegmentReader {
     ) -> Option<RowVectors<MemoryRange>> {
         let files = self.open_in_memory()?;
         let pages = files.footer.vector_pages(attr)?;
-        // Located first, since the cache's locks keep misses in the processor's cache from overlapping.
+        // All rows are located before the first lookup. The processor can overlap these reads of memory, but not
+        // across the lock that each lookup takes.
         let ranges = rows.iter().map(|row| pages.range_of(*row));
         let ranges: Vec<Range<u64>> = ranges.collect::<Option<_>>()?;
         let mut vectors = RowVectors {

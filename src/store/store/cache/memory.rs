@@ -74,7 +74,8 @@ impl MemoryTier {
         self.hold(key).map(|part| part.value().clone())
     }
 
-    /// Like [`Self::get`], without the miss in the processor's cache that a clone of the bytes costs.
+    /// Like [`Self::get`], but lends the entry. A clone of the bytes would update their reference count, which is
+    /// rarely in the processor's cache.
     pub(super) fn hold(&self, key: &PartKey) -> Option<HeldPart> {
         self.blocks.get(key)
     }

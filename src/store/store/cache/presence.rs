@@ -51,7 +51,8 @@ impl BlockCache {
         file: &CachedFile,
         ranges: &[Range<u64>],
     ) -> impl Iterator<Item = Option<MemoryRange>> {
-        // Most ranges of a file are cached in the same form, and a lookup costs more than the use of a short range.
+        // A file's ranges are mostly all pieces or all in blocks. Trying the form of the previous range first saves
+        // a failed lookup for each range.
         let mut expects_piece = true;
         ranges.iter().map(move |range| {
             let as_piece = || {
