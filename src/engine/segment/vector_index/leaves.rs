@@ -69,7 +69,7 @@ pub(super) fn leaf_read_rule(cache: &BlockCache, index: &VectorIndex) -> ReadRul
     if index.is_large() {
         cache.rule().for_set(index.leaf_bytes())
     } else {
-        cache.rule()
+        cache.rule().for_parts(index.leaf_bytes())
     }
 }
 

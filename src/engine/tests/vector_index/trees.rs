@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::engine::LoadIndexing;
+use crate::store::StoreKind;
+use crate::store::dated::DatedBucket;
 
 const PARTITION_ROWS: u64 = 200;
 
@@ -122,6 +124,35 @@ async fn damage_to_the_page_of_a_branch_alone_gives_right_answers_and_a_new_tree
         assert!(!named_files(&*state(&engine).await).contains(&file.path));
         assert_eq!(engine.shared.metrics.index_build.repairs_total.get(), 1);
         assert_no_garbage(&engine, &bucket, &file.path).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_of_leaves_is_fetched_whole_only_if_all_leaves_of_its_tree_are_small_together() {
+    for n_partitions in [2, 4] {
+        let bucket = memory();
+        let writer = server(&bucket, 1, in_partitions());
+        load(&writer, n_partitions * PARTITION_ROWS).await;
+        build(&writer).await;
+        let state = state(&writer).await;
+        let index = state.vector_indexes()[0];
+        assert_eq!(index.leaves.len() as u64, n_partitions);
+        for (small_file_bytes, is_whole) in
+            [(index.leaf_bytes(), true), (index.leaf_bytes() - 1, false)]
+        {
+            let options = EngineOptions {
+                // A small file takes at most an eighth of the cache.
+                cache_bytes: 8 * small_file_bytes,
+                ..manual()
+            };
+            let remote = DatedBucket::new(Arc::clone(&bucket), StoreKind::Http, 1_700_000_000_000);
+            let engine = server(&(Arc::new(remote) as Arc<dyn Bucket>), 2, options);
+            let rule = view(&engine).await.vector_indexes[0].read_rule();
+            for file in &index.leaves {
+                assert_eq!(rule.is_small(file.bytes), is_whole, "{n_partitions}");
+            }
+            assert_matches_exact(&engine, "a remote store").await;
+        }
     }
 }
 

@@ -51,12 +51,22 @@ impl ReadRule {
     /// The rule for files of `total_bytes` in all, from each of which a query awaits pieces at once. Unless they are small together,
     /// each is read in pieces, with the narrowest gaps.
     pub fn for_set(self, total_bytes: u64) -> Self {
+        self.for_files(total_bytes, SET_GAP_BYTES)
+    }
+
+    /// The rule for files that are the parts of `total_bytes` of data. Each part is read as one file of that size would be, so a
+    /// short last part is not fetched whole.
+    pub fn for_parts(self, total_bytes: u64) -> Self {
+        self.for_files(total_bytes, self.gap_bytes(total_bytes))
+    }
+
+    fn for_files(self, total_bytes: u64, gap_bytes: u64) -> Self {
         if self.is_small(total_bytes) {
             return self;
         }
         Self {
             small_file_bytes: 0,
-            gap_bytes_max: SET_GAP_BYTES.min(self.gap_bytes_max),
+            gap_bytes_max: gap_bytes.min(self.gap_bytes_max),
             ..self
         }
     }
@@ -181,6 +191,21 @@ mod tests {
     fn files_of_a_large_set_have_the_narrowest_gaps() {
         let gap_bytes = |file_bytes| remote(MIB).for_set(100 * MIB).gap_bytes(file_bytes);
         assert_eq!([MIB, 31 * MIB, 32 * MIB].map(gap_bytes), [SET_GAP_BYTES; 3]);
+    }
+
+    #[test]
+    fn each_part_is_read_like_one_file_of_the_size_of_all_parts() {
+        for total_bytes in [2 * MIB, 2 * MIB + 1, 31 * MIB, 90 * MIB] {
+            let rule = remote(MIB).for_parts(total_bytes);
+            for part_bytes in [MIB, total_bytes - MIB] {
+                let is_small = remote(MIB).is_small(total_bytes);
+                assert_eq!(rule.is_small(part_bytes), is_small, "{total_bytes}");
+                if !is_small {
+                    let gap_bytes = remote(MIB).gap_bytes(total_bytes);
+                    assert_eq!(rule.gap_bytes(part_bytes), gap_bytes, "{total_bytes}");
+                }
+            }
+        }
     }
 
     #[test]
