@@ -43,6 +43,8 @@ def measure(bench: Bench) -> str:
         firsts = [first_query(bench, remote, body)[0] for body in bodies(rows.queries[: bench.starts], K)]
     cold = [statistics.fmean(one.round_trips for one in firsts), statistics.fmean(one.size for one in firsts) / 1e6]
     lines = [["a first query: round trips, MB", f"{cold[0]:.1f}, {cold[1]:.1f}", "", *cells(goals.FIRST_QUERY, cold)]]
+    most = f"{max(one.round_trips for one in firsts):.0f}, {max(one.size for one in firsts) / 1e6:.1f}"
+    lines.append([f"the most among {len(firsts)} first queries", most, "", *cells(None, [])])
 
     cache = {"cache.memory": f"{round(scale * CACHE_MIB)}MiB"}
     first, *turns = (queries[start :: ROUNDS + 1] for start in range(ROUNDS + 1))
