@@ -154,6 +154,29 @@ async fn first_search_in_a_vector_index_fetches_no_index_file_of_a_small_segment
 }
 
 #[tokio::test(start_paused = true)]
+async fn first_query_after_a_kill_is_answered_before_any_file_is_fetched_whole() {
+    let (bucket, _) = filled_bucket(4_000).await;
+    let writer = Server::new(&bucket, 2, None);
+    let rank_by = json!(["text", "BM25", words(1_000_000, 40)]);
+    let body = json!({"rank_by": rank_by, "limit": 10, "include_attributes": ["text"]});
+    // With a long log, the speculative run ends before the log is read, and is then discarded.
+    for id in 4_000..4_040 {
+        writer.write(id..id + 1).await;
+        let server = Server::new(&bucket, 3, None);
+        let answer = ask(&server.app, "POST", "/v2/namespaces/t/query", body.clone()).await;
+        let own_bytes = &answer["performance"]["store_bytes"];
+        let answered_bytes = server.store.snapshot().read_bytes;
+        assert!(
+            Some(answered_bytes) <= own_bytes.as_u64(),
+            "row {id}: {answered_bytes} bytes, of which the query read {own_bytes}"
+        );
+        elacsym::runtime::clock::sleep_ms(20 * WAVE_MS).await;
+        let later_bytes = server.store.snapshot().read_bytes - answered_bytes;
+        assert!(later_bytes > 0, "row {id}: no file was fetched whole");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn closed_namespace_is_queried_with_one_read_and_written_with_one_more_write() {
     let (bucket, _) = filled_bucket(125).await;
     let server = Server::new(&bucket, 2, None);

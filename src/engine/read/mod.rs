@@ -49,6 +49,7 @@ use futures::future::BoxFuture;
 
 use self::changes::since;
 use self::view::run_view;
+use self::whole_files::spawn_due_fetches;
 use crate::error::{ErrorKind, Result};
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{
@@ -141,7 +142,10 @@ impl QueryRunner<'_> {
             };
             let error = match result {
                 Err(error) => error,
-                result => return result,
+                Ok(response) => {
+                    spawn_due_fetches(namespace, &view);
+                    return Ok(response);
+                }
             };
             let damage = if is_missing(&error) {
                 let message = error.message().to_owned();
@@ -200,7 +204,10 @@ impl QueryRunner<'_> {
         };
         match since::run(self.request, self.report, namespace, &old, &new).await {
             Err(error) => Err(namespace.explain_past_read(error, old.seq).await),
-            changes => changes,
+            Ok(changes) => {
+                spawn_due_fetches(namespace, &new);
+                Ok(changes)
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::view::run_view;
+use super::whole_files::spawn_due_fetches;
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::namespace::{DueOnRead, Namespace, ReportDue, View};
@@ -55,7 +56,10 @@ impl ReadView {
         report(namespace, DueOnRead::Upkeep(view));
         let error =
             match run_view(request, report, namespace, view, *cutoffs, &BTreeSet::new()).await {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    spawn_due_fetches(namespace, view);
+                    return Ok(response);
+                }
                 Err(error) => namespace.explain_past_read(error, view.seq).await,
             };
         report(namespace, DueOnRead::Repair(&error));

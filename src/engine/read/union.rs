@@ -9,6 +9,7 @@ use super::bind::{bind_off_loop, check_unindexed_scan};
 use super::scan::policy::visible_schema;
 use super::source::Source;
 use super::view::{OpenMember, open_source, respond};
+use super::whole_files::spawn_due_fetches;
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::namespace::{DueOnRead, Namespace, ReportDue, View};
@@ -107,5 +108,8 @@ pub(crate) async fn run(
         ..sources.remove(0)
     };
     let (response, _) = respond(request, report, &source, open_members, began_ms).await?;
+    for (namespace, view) in members {
+        spawn_due_fetches(namespace, view);
+    }
     Ok(response)
 }

@@ -8,7 +8,6 @@ use super::output::{ScanStats, SubqueryOutput};
 use super::scan::policy;
 use super::source::{Source, Spread};
 use super::warmup::spawn_warmup;
-use super::whole_files::spawn_due_fetches;
 use super::{execute, explain, idf};
 use crate::boxed;
 use crate::error::{Error, Result};
@@ -154,10 +153,6 @@ pub(super) async fn respond(
             shared.metrics.damage.unindexed_queries_total.inc();
         }
         spawn_warmup(member.namespace, &context.warmup, report);
-        // The servers of a sharded namespace each cache only a share of a file.
-        if source.spread.is_none() {
-            spawn_due_fetches(member.namespace, member.view);
-        }
         coverage.rows_total += source.live_rows();
         coverage.unindexed_rows += source.tail.live_rows;
         coverage.bytes_total += source.live_bytes();

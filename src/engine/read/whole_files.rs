@@ -2,17 +2,24 @@
 
 use std::sync::Arc;
 
+use super::source::Spread;
 use crate::namespace::{Namespace, View};
 use crate::runtime::WorkClass;
 use crate::store::StoreKind;
 use crate::store::count::RequestCounter;
 
 /// Starts the fetches that a finished query has made due in a view, smallest file first. Returns immediately.
+///
+/// Not to be called after a speculative run: the fetches would compete with the run that replaces a wrong guess.
 pub(super) fn spawn_due_fetches(namespace: &Namespace, view: &View) {
     let shared = &namespace.shared;
     let has_fetched =
         || RequestCounter::current().is_none_or(|counter| counter.snapshot().read_bytes > 0);
     if shared.bucket.kind() != StoreKind::Http || !shared.works_in_background() || !has_fetched() {
+        return;
+    }
+    // The servers of a sharded namespace each cache only a share of a file.
+    if Spread::new(namespace, view).is_some() {
         return;
     }
     let index_files = view
