@@ -57,32 +57,33 @@ impl Metrics {
             |name, help| register(&registry, IntCounterVec::new(Opts::new(name, help), LABELS));
         let lag = Opts::new(
             "elacsym_follow_lag_seconds",
-            "Time since the namespace last equalled the table.",
+            "Time since the namespace was last up to date with its PostgreSQL table, measured with the clocks of both the database and \
+             the follower.",
         );
         let lag_seconds = register(&registry, GaugeVec::new(lag, LABELS))?;
         let lag_bytes = gauges(
             "elacsym_follow_lag_bytes",
-            "WAL after the position of the namespace.",
+            "Bytes of PostgreSQL's write-ahead log after the position that the follower has confirmed.",
         )?;
         let retained_wal_bytes = gauges(
             "elacsym_follow_retained_wal_bytes",
-            "WAL that the slot keeps on the disk of the database.",
+            "Bytes of write-ahead log that the replication slot makes PostgreSQL keep on its disk.",
         )?;
         let copying = gauges(
             "elacsym_follow_copying",
-            "1 while the table is being copied.",
+            "1 while the table is being copied into the namespace, and otherwise 0.",
         )?;
         let changes = counters(
             "elacsym_follow_changes_total",
-            "Rows copied and changes applied.",
+            "Rows copied from the table, plus later changes applied to the namespace.",
         )?;
         let rows_set_aside = counters(
             "elacsym_follow_rows_set_aside_total",
-            "Rows that could not be stored.",
+            "Rows of the table that could not be stored in the namespace.",
         )?;
         let failures = counters(
             "elacsym_follow_failures_total",
-            "Times that the follower had to connect again.",
+            "Times that the follower had to reconnect after a failure.",
         )?;
         let mut tables = Vec::new();
         for name in names {

@@ -47,14 +47,17 @@ impl StoreMetrics {
             requests: IntCounterVec::new(
                 Opts::new(
                     "elacsym_store_requests_total",
-                    "Store requests by operation and outcome.",
+                    "Requests to the object store, including retries. `operation` is `get`, `get_range`, `list`, `put`, `create` (a \
+                     write only if the object does not exist) or `delete`. `outcome` is `ok`, `missing` (a read found no object), \
+                     `refused` (an error, and the request had no effect) or `failed` (an error, and the effect is not known). A `create` \
+                     has `created`, `exists` or `unknown` in place of `ok`.",
                 ),
                 &["operation", "outcome"],
             )?,
             seconds: HistogramVec::new(
                 HistogramOpts::new(
                     "elacsym_store_request_seconds",
-                    "Store request latency, by operation.",
+                    "Latency of requests to the object store. `operation` is `get`, `get_range`, `list`, `put`, `create` or `delete`.",
                 )
                 .buckets(SECONDS_BUCKETS.to_vec()),
                 &["operation"],
@@ -62,7 +65,7 @@ impl StoreMetrics {
             bytes: IntCounterVec::new(
                 Opts::new(
                     "elacsym_store_bytes_total",
-                    "Object bytes moved to or from the store, by operation.",
+                    "Bytes read from the object store (`operation` is `get` or `get_range`) and sent to it (`put` or `create`).",
                 ),
                 &["operation"],
             )?,

@@ -143,21 +143,23 @@ impl HttpMetrics {
         Ok(Self {
             requests: registrar.counters(
                 "elacsym_http_requests_total",
-                "Completed requests, by route pattern, method and status code.",
+                "Completed requests, by route pattern, HTTP method and status code.",
                 &["route", "method", "status"],
             )?,
             errors: registrar.counters(
                 "elacsym_errors_total",
-                "Failed requests, by route pattern and error type.",
+                "Error responses, by route pattern and by the error `type` that the response names.",
                 &["route", "type"],
             )?,
             seconds: registrar.histograms(
                 "elacsym_http_request_seconds",
-                "Time from request headers until the response was ready, by route pattern.",
+                "Time from the arrival of a request's headers until its response was ready, by route pattern.",
                 &["route"],
             )?,
-            inflight_requests: registrar
-                .gauge("elacsym_http_inflight_requests", "Requests in flight.")?,
+            inflight_requests: registrar.gauge(
+                "elacsym_http_inflight_requests",
+                "Requests that the server is handling at this moment.",
+            )?,
         })
     }
 
@@ -231,7 +233,8 @@ impl WalMetrics {
     fn new(registrar: &mut Registrar) -> Result<Self> {
         let appends = registrar.counters(
             "elacsym_wal_appends_total",
-            "Group commits, by outcome.",
+            "Commits to the write-ahead log, each of which holds one or more write requests. `outcome` is `committed` (durable), \
+             `failed` (not written) or `unknown` (possibly written).",
             &["outcome"],
         )?;
         for outcome in AppendOutcome::ALL {
@@ -242,34 +245,38 @@ impl WalMetrics {
             appends,
             append_seconds: registrar.histogram(
                 "elacsym_wal_append_seconds",
-                "Group commit latency, from closing the group to acknowledgement.",
+                "Duration of a commit to the write-ahead log, without the time that its write requests waited for the commit to start.",
                 &SECONDS_BUCKETS,
             )?,
             group_requests: registrar.histogram(
                 "elacsym_wal_group_requests",
-                "Write requests that share one commit.",
+                "Number of write requests that share one commit to the write-ahead log.",
                 &GROUP_BUCKETS,
             )?,
             replication_lag_seconds: registrar.histogram(
                 "elacsym_replication_lag_seconds",
-                "Time from a commit on another server until this one applied it.",
+                "Time from a commit on another server until this server applied it, measured with the clocks of both machines. Servers \
+                 catch up on demand, so the value is high for rarely used namespaces. Strongly consistent reads never lag.",
                 &SECONDS_BUCKETS,
             )?,
             lost_slots_total: registrar.counter(
                 "elacsym_wal_lost_slots_total",
-                "Slot races lost to another server.",
+                "Attempts to commit that lost a race because another server wrote the next log entry first.",
             )?,
             anchor_failures_total: registrar.counter(
                 "elacsym_wal_anchor_failures_total",
-                "Failed anchor checks of commits and reads; each reopens the namespace.",
+                "Commits and reads that found that the write-ahead log had been truncated past the last entry that this server knew, for \
+                 example after a stall. The server then reopens the namespace.",
             )?,
             unknown_outcomes_total: registrar.counter(
                 "elacsym_wal_unknown_outcomes_total",
-                "Group commits that ended in outcome_unknown.",
+                "Commits that returned the error `outcome_unknown`, because the server could not learn whether they were stored. This is \
+                 a sign of a bad connection to the object store.",
             )?,
             divergence_alarms_total: registrar.counter(
                 "elacsym_divergence_alarms_total",
-                "Conflicting manifests for the same seq; needs operator attention.",
+                "Times that two manifests (stored states of a namespace) had the same sequence number but different contents. This \
+                 should never happen, so alert on any increase.",
             )?,
         })
     }
@@ -300,22 +307,27 @@ pub struct NamespaceMetrics {
 impl NamespaceMetrics {
     fn new(registrar: &mut Registrar) -> Result<Self> {
         Ok(Self {
-            open_namespaces: registrar
-                .gauge("elacsym_open_namespaces", "Namespaces held in memory.")?,
+            open_namespaces: registrar.gauge(
+                "elacsym_open_namespaces",
+                "Namespaces that this server has open in memory.",
+            )?,
             closed_total: registrar.counter(
                 "elacsym_namespaces_closed_total",
                 "Namespaces that were closed because they were idle or too many were open.",
             )?,
             reopened_total: registrar.counter(
                 "elacsym_namespaces_reopened_total",
-                "Namespaces that were opened from the log position at which they had been closed.",
+                "Namespaces that were reopened from the point in the write-ahead log at which this server had closed them.",
             )?,
             tail_bytes: registrar.gauge(
                 "elacsym_tail_bytes",
-                "Bytes of unflushed rows across all namespaces.",
+                "Memory used by the unflushed rows of the namespaces that are open on this server, including the index of their ids.",
             )?,
-            tail_rows: registrar
-                .gauge("elacsym_tail_rows", "Unflushed rows across all namespaces.")?,
+            tail_rows: registrar.gauge(
+                "elacsym_tail_rows",
+                "Unflushed rows (committed to the write-ahead log, but not yet in a segment) in the namespaces that are open on this \
+                 server.",
+            )?,
         })
     }
 }
@@ -336,13 +348,15 @@ impl FlushMetrics {
         Ok(Self {
             failures_total: registrar.counter(
                 "elacsym_flush_failures_total",
-                "Flushes that failed; the rows stay in the log.",
+                "Background flushes that failed. Their rows stay in the write-ahead log for the next flush.",
             )?,
-            rows_total: registrar
-                .counter("elacsym_flush_rows_total", "Rows moved into segments.")?,
+            rows_total: registrar.counter(
+                "elacsym_flush_rows_total",
+                "Rows that flushes have moved from the write-ahead log into segments.",
+            )?,
             seconds: registrar.histogram(
                 "elacsym_flush_seconds",
-                "Duration of successful flushes.",
+                "Duration of the flushes that wrote a segment.",
                 &SECONDS_BUCKETS,
             )?,
         })
@@ -371,27 +385,31 @@ impl IndexBuildMetrics {
         Ok(Self {
             failures_total: registrar.counter(
                 "elacsym_index_build_failures_total",
-                "Failed or discarded index builds; queries scan the documents instead.",
+                "Builds of attribute indexes or vector indexes that failed or were discarded. They are retried. Until then, queries scan \
+                 the documents or search the vector clusters of each segment.",
             )?,
             appends_total: registrar.counter(
                 "elacsym_index_build_appends_total",
-                "Builds of a vector index that appended rows to an earlier one, without training it again.",
+                "Builds that appended rows to an existing vector index instead of rebuilding it.",
             )?,
             tasks_total: registrar.counter(
                 "elacsym_index_build_tasks_total",
-                "Tasks of the builds of large vector indexes that this server has run, for itself or for another.",
+                "Tasks that this server has run for builds of large vector indexes, whether this server or another one started the \
+                 build.",
             )?,
             repairs_total: registrar.counter(
                 "elacsym_index_repairs_total",
-                "Unreadable index files rebuilt from the documents.",
+                "Unreadable index files that were rebuilt from the documents, and unreadable vector indexes that were dropped to be \
+                 rebuilt.",
             )?,
             rows_total: registrar.counter(
                 "elacsym_index_build_rows_total",
-                "Rows indexed by builds for existing segments.",
+                "Rows indexed by index builds, including repairs and builds of vector indexes. An append to a vector index counts only \
+                 the appended rows.",
             )?,
             seconds: registrar.histogram(
                 "elacsym_index_build_seconds",
-                "Duration of successful index builds, per segment.",
+                "Time taken to reindex one segment for an attribute that became filterable, or to build a vector index.",
                 &SECONDS_BUCKETS,
             )?,
         })
@@ -416,19 +434,21 @@ impl FinderMetrics {
         Ok(Self {
             hints_put_total: registrar.counter(
                 "elacsym_dirty_hints_put_total",
-                "Dirty hints written to announce unflushed rows to other servers.",
+                "Hints written under `dirty/` in the bucket. A hint tells other servers that a namespace has unflushed rows.",
             )?,
             hints_damaged_total: registrar.counter(
                 "elacsym_dirty_hints_damaged_total",
-                "Dirty hints that are damaged or of an unknown kind: ignored or deleted.",
+                "Objects under `dirty/` in the bucket that are not usable as hints of unflushed rows. Corrupt hints are deleted, and \
+                 unrecognised objects are ignored.",
             )?,
             flushes_total: registrar.counter(
                 "elacsym_found_flushes_total",
-                "Flushes triggered by the finder.",
+                "Flushes started by the background check for unflushed rows, because the server that wrote the rows died or could not \
+                 flush them.",
             )?,
             failures_total: registrar.counter(
                 "elacsym_finder_failures_total",
-                "Failed finder steps, retried later.",
+                "Failed steps of the background check for unflushed rows. Each failed step is retried.",
             )?,
         })
     }
@@ -450,15 +470,15 @@ impl DamageMetrics {
         Ok(Self {
             quarantined_objects_total: registrar.counter(
                 "elacsym_quarantined_objects_total",
-                "Objects found corrupt or missing; needs operator attention.",
+                "Objects in the bucket that this server found corrupt or missing. Alert on any increase.",
             )?,
             degraded_queries_total: registrar.counter(
                 "elacsym_degraded_queries_total",
-                "Queries that allowed degraded results and skipped unreadable segments.",
+                "Queries with `allow_degraded` that skipped unreadable segments, so that their results may be incomplete.",
             )?,
             unindexed_queries_total: registrar.counter(
                 "elacsym_damaged_index_queries_total",
-                "Queries that scanned documents because an index was unreadable.",
+                "Queries that scanned documents because an index was unreadable. Such queries return complete results, but are slower.",
             )?,
         })
     }

@@ -92,37 +92,40 @@ impl CacheMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         let blocks = registrar.counters(
             "elacsym_cache_blocks_total",
-            "Block lookups: in memory (hit), already in flight (joined), neither (missed).",
+            "Reads of blocks of segment files. `outcome` is `hit` (the block was in memory), `joined` (the read waited for a fetch that \
+             was already running) or `missed`.",
             &["outcome"],
         )?;
         let footers = registrar.counters(
             "elacsym_cache_footers_total",
-            "Segment footer lookups: in memory (hit), read and decoded (missed).",
+            "Lookups of file footers, the metadata that every query of a segment needs. `outcome` is `hit` or `missed`. Sustained misses \
+             mean that the footers in use do not fit into the memory cache.",
             &["outcome"],
         )?;
         let selections = registrar.counters(
             "elacsym_cache_selections_total",
-            "Filter result lookups per segment: cached (hit), evaluated (missed).",
+            "Lookups of the cached result of a filter on one segment. `outcome` is `hit` or `missed`.",
             &["outcome"],
         )?;
         let results = registrar.counters(
             "elacsym_cache_results_total",
-            "Result cache lookups: answered (hit), executed (missed).",
+            "Lookups in the cache of query results. `outcome` is `hit` or `missed`.",
             &["outcome"],
         )?;
         let disk_reads = registrar.counters(
             "elacsym_cache_disk_reads_total",
-            "Disk cache reads after a memory miss, by outcome.",
+            "Reads of the disk cache. `outcome` is `found`, `absent`, `damaged` (wrong checksum), `late` (the read timed out) or \
+             `left_out` (the disk was bypassed because it had been slow).",
             &["outcome"],
         )?;
         let hits = registrar.counters(
             "elacsym_cache_hits_total",
-            "Cache hits, by tier.",
+            "Cache hits. `tier` is `memory` or `disk`.",
             &["tier"],
         )?;
         let misses = registrar.counters(
             "elacsym_cache_misses_total",
-            "Cache misses, by tier.",
+            "Cache misses. `tier` is `memory` or `disk`.",
             &["tier"],
         )?;
         let tier = |name| Tier {
@@ -134,7 +137,7 @@ impl CacheMetrics {
             disk: tier("disk"),
             hit_ratio: registrar.float_gauge(
                 "elacsym_cache_hit_ratio",
-                "Memory cache hit ratio since startup.",
+                "Share of the lookups in the memory cache that were hits since the server started, from 0 to 1.",
             )?,
             disk_reads: DiskRead::ALL
                 .map(|outcome| disk_reads.with_label_values(&[outcome.label()])),
@@ -152,7 +155,7 @@ impl CacheMetrics {
             )?,
             code_bytes: registrar.gauge(
                 "elacsym_cache_code_bytes",
-                "Memory used by resident vector codes.",
+                "Memory used by the parts of vector indexes that are kept in memory: quantized vectors, with their ids and full vectors.",
             )?,
             hit_footers: footers.with_label_values(&["hit"]),
             missed_footers: footers.with_label_values(&["missed"]),
@@ -161,23 +164,24 @@ impl CacheMetrics {
             missed_blocks: blocks.with_label_values(&["missed"]),
             fetched_bytes_total: registrar.counter(
                 "elacsym_cache_fetched_bytes_total",
-                "Bytes the cache fetched from the store, including gaps and refetches.",
+                "Bytes that the cache has fetched from the object store, including the gaps between blocks that were read in one \
+                 request, and blocks that were fetched again.",
             )?,
             refetched_blocks_total: registrar.counter(
                 "elacsym_cache_refetched_blocks_total",
-                "Blocks refetched after a checksum mismatch.",
+                "Blocks that were fetched again because their checksum did not match.",
             )?,
             corrupt_blocks_total: registrar.counter(
                 "elacsym_cache_corrupt_blocks_total",
-                "Blocks that failed their checksum twice; needs operator attention.",
+                "Blocks that failed their checksum again when they were fetched a second time. Alert on any increase.",
             )?,
             used_bytes: registrar.gauge(
                 "elacsym_cache_used_bytes",
-                "Memory used by segment file blocks.",
+                "Memory used by cached blocks of segment files.",
             )?,
             footer_bytes: registrar.gauge(
                 "elacsym_cache_footer_bytes",
-                "Memory used by decoded segment footers.",
+                "Memory used by the cached, decoded footers (metadata) of segment files.",
             )?,
         })
     }

@@ -33,35 +33,40 @@ impl CompactionMetrics {
         Ok(Self {
             attempts: registrar.counters(
                 "elacsym_compactions_total",
-                "Merge attempts, by trigger and result.",
+                "Compactions, by reason and result. `trigger` is `similar_sizes` (enough segments of similar size), `many_segments` (too \
+                 many small segments), `deleted_rows` (many deleted or replaced documents), `many_reads` (many queries without a write) \
+                 or `asked` (on request). `result` is `ok` or `failed`.",
                 &["trigger", "result"],
             )?,
-            merges_total: registrar
-                .counter("elacsym_compaction_merges_total", "Merges of segments.")?,
+            merges_total: registrar.counter(
+                "elacsym_compaction_merges_total",
+                "Compactions that were completed.",
+            )?,
             failures_total: registrar.counter(
                 "elacsym_compaction_failures_total",
-                "Failed or discarded merges; their inputs are unchanged.",
+                "Compactions that failed or were discarded. They change no data, and are retried.",
             )?,
             read_bytes_total: registrar.counter(
                 "elacsym_compaction_read_bytes_total",
-                "Document bytes read by merges.",
+                "Bytes of documents that compactions have read.",
             )?,
             written_bytes_total: registrar.counter(
                 "elacsym_compaction_written_bytes_total",
-                "Bytes written by merges.",
+                "Bytes of files that compactions have written.",
             )?,
             seconds: registrar.histogram(
                 "elacsym_compaction_seconds",
-                "Duration of successful merges.",
+                "Duration of successful compactions.",
                 &SECONDS_BUCKETS,
             )?,
             debt_bytes: registrar.gauge(
                 "elacsym_compaction_debt_bytes",
-                "Logical bytes awaiting compaction in open namespaces.",
+                "Bytes of documents that await compaction in the namespaces that are open on this server. The value keeps growing if \
+                 compaction falls behind.",
             )?,
             segments: registrar.histogram(
                 "elacsym_compaction_segments",
-                "Segments per namespace, sampled at each flush or merge.",
+                "Number of segments in a namespace, sampled at each flush and each compaction.",
                 &SEGMENT_BUCKETS,
             )?,
         })

@@ -29,8 +29,9 @@ pub struct FleetMetrics {
 impl FleetMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         let servers = "elacsym_fleet_servers";
-        let servers_help =
-            "Servers with a heartbeat, this one included, by the status that it sees.";
+        let servers_help = "Servers on the bucket, including this one, by their status as this server sees it. `status` is `Connected` (up to date), \
+             `Syncing` (applying log entries), `Lagging` (behind for five seconds or more) or `Disconnected` (not answering, unable to \
+             reach the bucket, or shutting down).";
         Ok(Self {
             servers: registrar.register(
                 servers,
@@ -38,29 +39,31 @@ impl FleetMetrics {
             )?,
             calls_total: registrar.counters(
                 "elacsym_fleet_calls_total",
-                "Calls to other servers.",
+                "Calls to other servers, not counting pings. `kind` names the call, such as `write`, `scan` or `build`. `result` is \
+                 `ok`, `declined` or `unreachable`. If a call is declined or the other server is unreachable, this server does the work \
+                 itself.",
                 &["kind", "result"],
             )?,
             turn_wait_seconds: registrar.histogram(
                 "elacsym_fleet_turn_wait_seconds",
-                "Time that a commit waited for those of other servers.",
+                "Time that a commit waited in line behind the commits of other servers.",
                 &SECONDS_BUCKETS,
             )?,
             lag_seconds: registrar.float_gauge(
                 "elacsym_fleet_lag_seconds",
-                "Time for which this server has known of a log entry that it has not applied.",
+                "Time for which this server has been behind another server, that is, has known of a log entry without having applied it.",
             )?,
             pending_entries: registrar.gauge(
                 "elacsym_fleet_pending_entries",
-                "Log entries that other servers have and this one has not applied.",
+                "Number of log entries by which this server is behind other servers.",
             )?,
             replayed_entries_total: registrar.counter(
                 "elacsym_fleet_replayed_entries_total",
-                "Log entries of other servers that this one has applied.",
+                "Log entries of other servers that this server has applied to its open namespaces.",
             )?,
             replayed_bytes_total: registrar.counter(
                 "elacsym_fleet_replayed_bytes_total",
-                "Bytes of the log entries of other servers that this one has applied.",
+                "Bytes of the log entries of other servers that this server has applied to its open namespaces.",
             )?,
             committed_bytes_total: registrar.counter(
                 "elacsym_fleet_committed_bytes_total",

@@ -29,19 +29,20 @@ impl GcMetrics {
             )?,
             failures_total: registrar.counter(
                 "elacsym_gc_failures_total",
-                "Failed garbage collection passes; no live data was deleted.",
+                "Garbage collection passes that failed, plus failed steps of the work that enforces `retention.erasure_deadline`. A \
+                 failed pass never deletes data that is still needed.",
             )?,
             deleted_objects_total: registrar.counter(
                 "elacsym_gc_deleted_objects_total",
-                "Unreferenced objects deleted.",
+                "Objects that garbage collection has deleted from the bucket.",
             )?,
             deleted_bytes_total: registrar.counter(
                 "elacsym_gc_deleted_bytes_total",
-                "Bytes of unreferenced objects deleted.",
+                "Bytes that garbage collection has deleted from the bucket.",
             )?,
             reaped_total: registrar.counter(
                 "elacsym_gc_reaped_total",
-                "Dropped namespaces that were permanently deleted.",
+                "Deleted namespaces whose data garbage collection has removed permanently.",
             )?,
         })
     }

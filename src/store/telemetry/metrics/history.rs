@@ -69,17 +69,19 @@ impl HistoryMetrics {
         Ok(Self {
             operations: counters(
                 "elacsym_history_operations_total",
-                "Branches, copies, snapshots, their restores, merges and undos, by result.",
+                "Operations on branches, copies and snapshots. `operation` is `branch`, `copy`, `snapshot`, `restore` (of a snapshot), \
+                 `merge` (of a branch) or `undo`. `result` is `ok`, `refused` (a 4xx error) or `failed` (a 5xx error).",
                 &HISTORY_OPERATIONS,
             )?,
             backups: counters(
                 "elacsym_backups_total",
-                "Operations on backups, by result.",
+                "Operations on backups, including scheduled backups. `operation` is `create`, `restore`, `verify` or `delete`. `result` \
+                 is `ok`, `refused` (a 4xx error) or `failed` (a 5xx error).",
                 &BACKUP_OPERATIONS,
             )?,
             copied_bytes_total: registrar.counter(
                 "elacsym_copied_bytes_total",
-                "Bytes of files copied by copies, backups and restores.",
+                "Bytes of the files that were copied for copies of namespaces, backups and restores.",
             )?,
             changes_total: registrar.counter(
                 "elacsym_feed_changes_total",

@@ -23,19 +23,19 @@ impl MemoryMetrics {
         Ok(Self {
             limit_bytes: registrar.gauge(
                 "elacsym_memory_limit_bytes",
-                "The limit of the resident memory.",
+                "The server's memory limit (`memory.limit`), which applies to the resident memory of the process.",
             )?,
             evicted_bytes_total: registrar.counter(
                 "elacsym_memory_evicted_bytes_total",
-                "Bytes that the cache has given up to stay under the memory limit.",
+                "Bytes that were evicted from the cache to make room for other work under the memory limit.",
             )?,
             waits_total: registrar.counter(
                 "elacsym_memory_waits_total",
-                "Large reservations that have waited for room under the memory limit.",
+                "Times that a request or background job needed a large amount of memory and had to wait for room under the memory limit.",
             )?,
             refusals_total: registrar.counter(
                 "elacsym_memory_refusals_total",
-                "Large reservations that have found no room under the memory limit.",
+                "Times that a request or background job needed a large amount of memory and found no room under the memory limit.",
             )?,
         })
     }

@@ -23,12 +23,13 @@ impl ModelMetrics {
         Ok(Self {
             calls_total: registrar.counters(
                 "elacsym_model_calls_total",
-                "Calls to models, retries included.",
+                "Calls to embedding and reranking models, including retries. `result` is `ok`, `rate_limited`, `unavailable`, `invalid` \
+                 (the response was not usable) or `refused`.",
                 &["model", "result"],
             )?,
             call_seconds: registrar.histograms(
                 "elacsym_model_call_seconds",
-                "Duration of calls to models.",
+                "Duration of calls to embedding and reranking models.",
                 &["model"],
             )?,
             texts_total: registrar.counters(

@@ -29,20 +29,22 @@ impl QueryMetrics {
         Ok(Self {
             requests: registrar.counter(
                 "elacsym_queries_total",
-                "Query requests that reached the engine.",
+                "Query requests that reached the search engine. A request with several queries counts once.",
             )?,
             request_seconds: registrar.histogram(
                 "elacsym_query_duration_seconds",
-                "Query request latency in the engine, including admission and the log check.",
+                "Time that a query request spent in the search engine, including its wait in the queue and the check for new writes.",
                 &SECONDS_BUCKETS,
             )?,
             validation_errors_total: registrar.counter(
                 "elacsym_query_validation_errors_total",
-                "Query requests that were refused as invalid.",
+                "Query requests that were rejected as invalid, with status 400 or 422.",
             )?,
             seconds: registrar.histograms(
                 "elacsym_query_seconds",
-                "Query latency in the engine, by kind of ranking.",
+                "Execution time of a query, from the moment at which the state of the namespace to read is known. `kind` is `vector` \
+                 (vector search), `order` (sorted by attributes), `score` (ranked by a score such as BM25), `aggregate` or `recall` (a \
+                 measurement of recall).",
                 &["kind"],
             )?,
             scanned_rows_total: registrar.counter(
@@ -51,11 +53,13 @@ impl QueryMetrics {
             )?,
             past_states_total: registrar.counter(
                 "elacsym_query_past_states_total",
-                "Historical states rebuilt from the log for queries.",
+                "Earlier states of a namespace that were rebuilt from the write-ahead log, for queries with `as_of` or with a cursor \
+                 from another server.",
             )?,
             recall_ratio: registrar.histogram(
                 "elacsym_recall_ratio",
-                "Recall of approximate vector searches, sampled at one in a thousand.",
+                "Recall of approximate vector searches. One search in 1,000 is compared with an exact search in the background. If the \
+                 recall of a segment stays below 0.95, the server logs that and searches more of the segment's clusters.",
                 &RATIO_BUCKETS,
             )?,
         })

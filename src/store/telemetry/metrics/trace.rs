@@ -18,7 +18,7 @@ impl TraceMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         let spans = registrar.counters(
             "elacsym_trace_spans_total",
-            "Spans sent to the collector, by outcome.",
+            "Trace spans sent to the OpenTelemetry collector. `outcome` is `exported` or `failed`.",
             &["outcome"],
         )?;
         Ok(Self {

@@ -28,13 +28,15 @@ impl Inventory {
         let mut registrar = Registrar::default();
         let completeness = registrar.gauge(
             "elacsym_census_complete",
-            "1 if the size metrics cover all namespaces of the store.",
+            "1 if the last census (the background measurement of the namespaces in the bucket) covered every namespace, and otherwise 0.",
         )?;
         completeness.set(self.is_complete.into());
         let utilizations = gauges(
             &mut registrar,
             "elacsym_namespace_quota_utilization_ratio",
-            "Share in use of the quota of documents or of storage, whichever is higher.",
+            "Share that a namespace uses of its document quota or of its storage quota, whichever share is higher. By default there is \
+             one series, for the fullest namespace, with an empty label. With `metrics.per_namespace`, the twenty fullest namespaces are \
+             reported by name.",
             &["namespace"],
         )?;
         self.quota_utilizations
@@ -104,30 +106,31 @@ const SIZE_GAUGES: [SizeGauge; 4] = [
     (
         "elacsym_rows",
         "elacsym_namespace_rows",
-        "Documents.",
+        "Number of documents. A document that was replaced or deleted may still count until the next flush.",
         |usage| usage.rows,
     ),
     (
         "elacsym_vectors",
         "elacsym_namespace_vectors",
-        "Documents times vector attributes.",
+        "Number of documents multiplied by the number of vector attributes.",
         |usage| usage.vectors,
     ),
     (
         "elacsym_segments",
         "elacsym_namespace_segments",
-        "Live segments.",
+        "Number of segments (immutable sets of files with documents and their indexes) in use.",
         |usage| usage.segments,
     ),
     (
         "elacsym_wal_size_bytes",
         "elacsym_namespace_wal_size_bytes",
-        "Bytes of the log.",
+        "Size of the write-ahead log. Without a census (`metrics.census`), only the part from the log block of the last flush onward is \
+         counted.",
         |usage| usage.wal_bytes,
     ),
 ];
-const FILES_HELP: &str = "Bytes of live segments, by kind of file.";
-const LAG_HELP: &str = "Age of the oldest unflushed rows.";
+const FILES_HELP: &str = "Size of the segment files in use. `kind` is `documents` for the files of documents, or `index` for index files.";
+const LAG_HELP: &str = "Age of the oldest row that awaits a flush. Only namespaces that are open on this server are covered.";
 
 /// Renders namespace metrics. Each scrape uses a fresh registry, so that no series outlives its namespace.
 pub fn render(usages: &[Usage]) -> Result<String> {
@@ -148,7 +151,8 @@ fn totals(registrar: &mut Registrar, usages: &[Usage]) -> Result<()> {
     registrar
         .gauge(
             "elacsym_namespaces",
-            "Live namespaces that the size metrics cover.",
+            "Number of existing namespaces that the metrics of counts and sizes cover. With `metrics.census`, they cover the bucket \
+             rather than one server, so combine the values of several servers with `max`, not `sum`.",
         )?
         .set(usages.len() as i64);
     for (name, _, help, size) in SIZE_GAUGES {
@@ -202,14 +206,17 @@ fn register_per_namespace(
             CounterVec::new(Opts::new(name, help), &["namespace", "operation"]),
         )
     };
-    let counts = counters("elacsym_namespace_requests_total", "Queries and writes.")?;
+    let counts = counters(
+        "elacsym_namespace_requests_total",
+        "Requests to the namespace since this server opened it. `operation` is `query` or `write`.",
+    )?;
     let errors = counters(
         "elacsym_namespace_errors_total",
-        "Queries and writes that ended in an error.",
+        "Requests to the namespace that ended in an error since this server opened it. `operation` is `query` or `write`.",
     )?;
     let seconds = counters(
         "elacsym_namespace_request_seconds_total",
-        "Total time spent in queries and writes.",
+        "Total time spent on requests to the namespace since this server opened it. `operation` is `query` or `write`.",
     )?;
     for (usage, requests) in busiest_namespaces {
         let name = usage.name.as_str();

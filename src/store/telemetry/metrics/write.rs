@@ -24,36 +24,40 @@ impl WriteMetrics {
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         let rows = registrar.counters(
             "elacsym_written_rows_total",
-            "Rows of acknowledged writes, by operation.",
+            "Rows in acknowledged writes and bulk loads. `operation` is `upsert`, `patch` or `delete`.",
             &["operation"],
         )?;
         let batches = registrar.counters(
             "elacsym_batch_operations_total",
-            "Write requests and bulk loads, by result.",
+            "Write requests and bulk loads. `result` is `ok`, `refused` (a 4xx error) or `failed` (a 5xx error).",
             &["result"],
         )?;
         let operations = registrar.counters(
             "elacsym_document_operations_total",
-            "Operations in acknowledged batches and on single documents, by result.",
+            "Individual operations in acknowledged batch requests and in requests for a single document. `result` is `ok` or `failed`.",
             &["result"],
         )?;
         Ok(Self {
             operations: ["ok", "failed"].map(|result| operations.with_label_values(&[result])),
-            upserts: registrar
-                .counter("elacsym_upserts_total", "Acknowledged writes with upserts.")?,
-            deletes: registrar
-                .counter("elacsym_deletes_total", "Acknowledged writes with deletes.")?,
+            upserts: registrar.counter(
+                "elacsym_upserts_total",
+                "Acknowledged write requests that contained upserts.",
+            )?,
+            deletes: registrar.counter(
+                "elacsym_deletes_total",
+                "Acknowledged write requests that contained deletes.",
+            )?,
             expired_rows: registrar.counter(
                 "elacsym_ttl_expired_total",
-                "Expired documents deleted permanently.",
+                "Expired documents that were purged, that is, deleted permanently.",
             )?,
             purged_rows: registrar.counter(
                 "elacsym_purged_rows_total",
-                "Soft-deleted documents deleted permanently.",
+                "Soft-deleted documents that were purged, that is, deleted permanently.",
             )?,
             upsert_seconds: registrar.histogram(
                 "elacsym_upsert_duration_seconds",
-                "Time until a write with upserts was durable.",
+                "Time until a write request with upserts was durable.",
                 &SECONDS_BUCKETS,
             )?,
             rows: ["upsert", "patch", "delete"]
