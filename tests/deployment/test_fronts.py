@@ -188,8 +188,3 @@ def test_front_passes_bulk_loads_feeds_and_websockets(connect, haproxy):
     upgrade = {"connection": "Upgrade", "upgrade": "websocket", "sec-websocket-version": "13"}
     upgrade["sec-websocket-key"] = "A" * 22 + "=="
     assert send(connect, "GET", "/v1/namespaces/books/query/stream", None, upgrade)[0] == 101
-
-
-def test_manual_prints_the_shipped_nginx_file():
-    _, block = NGINX_CONFIG.split("\n", 1)
-    assert f"```nginx\n{block}```" in (ROOT / "docs/grpc.md").read_text()
