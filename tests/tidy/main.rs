@@ -10,6 +10,7 @@ mod layers;
 mod links;
 mod reference;
 mod syntax;
+mod tables;
 mod tree;
 mod wording;
 
@@ -97,6 +98,28 @@ fn metrics_and_error_codes_are_documented() {
             reference::check_dashboard(path, text, metrics)
         }),
     ]);
+}
+
+#[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a switch of this test, not a setting"
+)]
+fn generated_tables_of_routes_settings_and_metrics_are_current() {
+    for page in tables::PAGES {
+        let path = page.path;
+        let text = page.generate(&TREE).unwrap_or_else(|keys| {
+            panic!("{path}: no table takes {keys:?}: add a prefix to a `rows` mark")
+        });
+        if std::env::var_os("ELACSYM_TEST_WRITE_GOLDEN").is_some() {
+            std::fs::write(Path::new(tree::ROOT).join(path), text).expect("the page is written");
+        } else {
+            assert!(
+                text == TREE[path],
+                "{path} is stale: run `ELACSYM_TEST_WRITE_GOLDEN=1 cargo test -p elacsym-test-tidy generated`"
+            );
+        }
+    }
 }
 
 #[test]
