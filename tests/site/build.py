@@ -1,7 +1,8 @@
 """Builds the site with mdBook: build.py FOLDER
 
 The site keeps the layout of the repository, so a relative link means the same in both. It has the pages that
-`docs/SUMMARY.md` lists, where a folder stands for all its pages, and every file that a page links to.
+`docs/SUMMARY.md` lists, where a folder stands for all its pages, and every file that a page links to. For language
+models, each page is also there as Markdown, and `llms.txt` lists those.
 """
 
 import posixpath
@@ -76,6 +77,25 @@ def with_site_links(page, text, pages, files):
     return CODE_OR_LINK.sub(replace, text)
 
 
+def first_sentence(text):
+    """Returns the beginning of a page's first paragraph, without the targets of its links."""
+    paragraph = " ".join(text.split("\n\n")[1].split())
+    return re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", re.split(r"(?<=[.:]) ", paragraph)[0])
+
+
+def llms_txt(summary, pages):
+    """Lists the pages in the format of llmstxt.org, where the section `Optional` may be skipped."""
+    lines = ["# Elacsym", "", f"> {first_sentence(pages['README.md'])}"]
+    for line in summary.splitlines()[1:]:
+        if line.startswith("# "):
+            lines += ["", "## Optional" if line == "# Internals" else f"#{line}", ""]
+        elif (entry := ENTRY.fullmatch(line)) and entry["dash"]:
+            lines.append(f"- [{entry['title']}]({entry['target']})")
+            if not (opening := first_sentence(pages[entry["target"]])).startswith(("#", "-", "|", "`")):
+                lines[-1] += f": {opening}"
+    return "\n".join([*lines, ""])
+
+
 def write(path, data):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)
@@ -92,8 +112,9 @@ def main(site):
     with tempfile.TemporaryDirectory() as scratch:
         book, files = Path(scratch), {}
         write(book / "src/SUMMARY.md", summary.encode())
-        for page, text in pages.items():
-            write(book / "src" / page, with_site_links(page, text, pages, files).encode())
+        site_pages = {page: with_site_links(page, text, pages, files).encode() for page, text in pages.items()}
+        for page, data in site_pages.items():
+            write(book / "src" / page, data)
         for path, source in files.items():
             # Without the mark, a browser may take the text for Latin-1.
             mark = "\ufeff".encode() if path.endswith(".txt") else b""
@@ -105,6 +126,9 @@ def main(site):
     # mdBook only warns of text that it takes for HTML, such as `<name>`, and the browser then hides it.
     if result.returncode or "WARN" in result.stderr:
         sys.exit(result.stderr)
+    for page, data in site_pages.items():
+        write(site / page, data)
+    write(site / "llms.txt", llms_txt(summary, pages).encode())
 
 
 if __name__ == "__main__":

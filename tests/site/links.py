@@ -3,6 +3,7 @@
 Links to other hosts are not followed.
 """
 
+import re
 import sys
 from html.parser import HTMLParser
 from pathlib import Path
@@ -38,6 +39,10 @@ def check(site):
             has_anchor = not parts.fragment or unquote(parts.fragment) in anchors
             if not (target.is_relative_to(site) and target.is_file() and has_anchor):
                 broken.append(f"{path.relative_to(site)}: broken link `{link}`")
+    for index in site.glob("llms.txt"):
+        links = re.findall(r"(?m)^- \[.*?\]\((.*?)\)", index.read_text())
+        count += len(links)
+        broken += [f"{index.name}: broken link `{link}`" for link in links if not (site / link).is_file()]
     return count, broken
 
 
