@@ -8,26 +8,28 @@ use clap::Args;
 #[derive(Debug, Args)]
 pub struct EvaluateArgs {
     pub(crate) namespace: String,
-    /// The questions: BEIR's queries.jsonl or its folder, TREC's topics, or lines of an id, a tab and a text
+    /// File of questions: a BEIR queries.jsonl or its folder, TREC topics, or lines that each hold an id, a tab and the question
     pub(crate) questions: PathBuf,
-    /// The judgments: BEIR's or TREC's qrels [default: qrels/test.tsv in the folder of the questions]
+    /// File of relevance judgments (qrels) in BEIR or TREC format [default: qrels/test.tsv in the folder of the questions]
     pub(crate) judgments: Option<PathBuf>,
-    /// Compare the search box with this weight of meaning, 0 to 1; may be repeated
+    /// Evaluate a text search with this weight of semantic search, from 0 (keywords only) to 1 (embeddings only); repeat to compare
+    /// weights
     #[arg(long, value_name = "WEIGHT", value_delimiter = ',')]
     pub(crate) semantic: Vec<f64>,
-    /// Compare these fields of a query, in which "$question" is the question; may be repeated
+    /// Evaluate a query with these JSON fields, in which "$question" stands for the text of the question. NAME labels the result; repeat
+    /// to compare queries
     #[arg(long, value_name = "[NAME=]JSON")]
     pub(crate) setting: Vec<String>,
-    /// Compare this namespace too, such as a branch; may be repeated
+    /// Also evaluate this namespace, such as a branch, and compare the results; may be repeated
     #[arg(long, value_name = "NAMESPACE")]
     pub(crate) compare: Vec<String>,
-    /// The attribute that the judgments name, if rows are chunks of the judged documents [default: id]
+    /// Attribute that holds the document ids used in the judgments, for rows that are chunks of the judged documents [default: id]
     #[arg(long, value_name = "ATTRIBUTE")]
     pub(crate) document: Option<String>,
-    /// The number of results that nDCG and MRR count
+    /// Number of top results over which nDCG and MRR are computed
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) cutoff: u16,
-    /// The number of results that recall counts
+    /// Number of top results over which recall is computed
     #[arg(long, default_value_t = 100)]
     pub(crate) depth: u16,
 }

@@ -8,25 +8,27 @@ use clap::Args;
 #[derive(Debug, Args)]
 pub struct ExportArgs {
     pub(crate) namespace: String,
-    /// Output file; the schema goes to FILE.schema.json, which `import` reads [default: standard output]
+    /// File to write. The schema is written to FILE.schema.json, which `import` reads [default: standard output]
     #[arg(long, short, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// ndjson, json (an array in a file named .json, otherwise lines), csv, tsv, parquet, or iceberg, which writes only metadata and prints its location [default: from the file extension, otherwise ndjson]
+    /// Output format: ndjson, json, csv, tsv, parquet or iceberg. json writes an array to a file named .json, and otherwise one object
+    /// per line. iceberg writes only table metadata and prints its location [default: from the file extension, otherwise ndjson]
     #[arg(long)]
     pub(crate) format: Option<String>,
     /// Export only documents that match a filter, such as "year >= 1900"
     #[arg(long, short)]
     pub(crate) filter: Option<String>,
-    /// Write text that begins with = + - or @ as it is; otherwise it gets a ' in front, so that no spreadsheet runs it
+    /// In CSV and TSV, write text that begins with =, +, - or @ unchanged. By default such text gets a ' in front, so that a spreadsheet
+    /// does not run it as a formula
     #[arg(long)]
     pub(crate) no_formula_guard: bool,
-    /// With --format iceberg: first rewrite the segments that Iceberg readers would misread
+    /// With --format iceberg: first rewrite the stored files whose older layout Iceberg readers would misread
     #[arg(long)]
     pub(crate) rewrite: bool,
-    /// With --format iceberg: accept that unsigned integers from 2^63 show as negative
+    /// With --format iceberg: accept that unsigned integers of 2^63 or more appear as negative numbers
     #[arg(long)]
     pub(crate) signed: bool,
-    /// With --format iceberg: show attributes of 16-bit floats, which Iceberg's Java library cannot read
+    /// With --format iceberg: include attributes of 16-bit floats, which Iceberg's Java library cannot read
     #[arg(long)]
     pub(crate) float16: bool,
 }

@@ -11,59 +11,59 @@ use clap::Args;
     after_help = "With several tables, put its namespace before each column, as in --search items.title."
 )]
 pub struct FollowArgs {
-    /// The database, as in postgres://USER@HOST/NAME?sslmode=verify-full. The password may be in PGPASSWORD
+    /// Connection URL of the database, such as postgres://USER@HOST/NAME?sslmode=verify-full. The password may be given in PGPASSWORD
     #[arg(
         value_name = "POSTGRES_URL",
         env = "POSTGRES_URL",
         hide_env_values = true
     )]
     pub(crate) database: String,
-    /// A table, as in public.items; may be repeated
+    /// Table to follow, such as public.items; may be repeated
     #[arg(long = "table", value_name = "NAME", required = true)]
     pub(crate) tables: Vec<String>,
-    /// The name under which a table is searched, once for each --table [default: the table's]
+    /// Name under which the table is searched. Give it once for each --table, in the same order [default: the name of the table]
     #[arg(long = "namespace", short = 'n', value_name = "NAME")]
     pub(crate) namespaces: Vec<String>,
-    /// Follow only the key and these columns
+    /// Copy only the primary key and these columns
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
     pub(crate) columns: Vec<String>,
-    /// Give a column's attribute another name; may be repeated
+    /// Store a column under another attribute name; may be repeated
     #[arg(long, value_name = "COLUMN=NAME")]
     pub(crate) rename: Vec<String>,
     /// Index these columns for full-text search
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
     pub(crate) search: Vec<String>,
-    /// Have a model of the server embed a column; may be repeated
+    /// Embed the text of a column with a model that is configured on the server; may be repeated
     #[arg(long, value_name = "COLUMN=MODEL")]
     pub(crate) embed: Vec<String>,
-    /// Store these columns as PostgreSQL prints them, such as a numeric with all its digits
+    /// Store these columns as strings, as PostgreSQL prints them, for example to keep all digits of a numeric
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
     pub(crate) as_string: Vec<String>,
-    /// Store these arrays as JSON, which can hold nulls and more dimensions
+    /// Store these array columns as JSON, which can hold null elements and several dimensions
     #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
     pub(crate) as_json: Vec<String>,
-    /// The distance of vectors
+    /// Distance metric for vector search
     #[arg(long, value_name = "NAME", default_value = "cosine_distance", value_parser = ["cosine_distance", "euclidean_squared", "dot_product"])]
     pub(crate) metric: String,
-    /// Compare each table with its namespace, print the rows that differ, and exit: with 0 only if none does
+    /// Compare each table with its namespace, print the rows that differ, and exit. The exit status is 0 only if no row differs
     #[arg(long)]
     pub(crate) verify: bool,
-    /// With --verify: correct those rows
+    /// With --verify: correct the rows that differ in the namespace
     #[arg(long, requires = "verify")]
     pub(crate) repair: bool,
-    /// End the following: drop the slots and publications, keep the documents, and exit
+    /// Stop following for good: drop the replication slots and publications in PostgreSQL, and exit. The namespaces keep their documents
     #[arg(long, conflicts_with = "verify")]
     pub(crate) stop: bool,
-    /// The start of the names of slots and publications. Two deployments that follow one table need different ones
+    /// Prefix for the names of replication slots and publications. Two deployments that follow the same table need different prefixes
     #[arg(long, value_name = "NAME", default_value = "elacsym")]
     pub(crate) slot_prefix: String,
-    /// The most that one commit holds. A larger transaction becomes visible in parts
+    /// Maximum size of one commit to the namespace. A larger transaction becomes visible in parts
     #[arg(long, value_name = "SIZE", default_value = "16MiB")]
     pub(crate) commit_size: ByteSize,
-    /// The least time between two commits, each of which is a write to the bucket
+    /// Minimum time between two commits to the namespace. Each commit is a write to the bucket
     #[arg(long, value_name = "DURATION", default_value = "20ms", value_parser = humantime::parse_duration)]
     pub(crate) commit_interval: Duration,
-    /// The same while only other tables change. A query with postgres_lsn may wait this long
+    /// Minimum time between two commits while only other tables of the database change. A query with postgres_lsn may wait this long
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = humantime::parse_duration)]
     pub(crate) idle_interval: Duration,
 }

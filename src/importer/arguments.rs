@@ -15,37 +15,43 @@ use crate::types::NamespaceName;
 /// The files of an import, and the flags that apply to several kinds of them.
 #[derive(Debug, Clone, Args)]
 pub struct ImportArgs {
-    /// Files, directories, patterns such as 'data/*.csv', https:// and s3:// addresses, a Qdrant collection such as http://HOST:6333/collections/NAME, or - for standard input; files may be compressed (.gz, .zst)
+    /// Files, directories, patterns such as 'data/*.csv', https:// and s3:// addresses, a Qdrant collection such as
+    /// http://HOST:6333/collections/NAME, or - for standard input. Files may be NDJSON, JSON, CSV, TSV, spreadsheets, Parquet, Arrow,
+    /// .npy, .fvecs, or documents such as PDF, Word, HTML, Markdown and source code, and may be compressed (.gz, .zst)
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Target namespace; created if it does not exist [default: the first argument, ahead of the files]
+    /// Namespace to import into, which is created if it does not exist [default: the first argument, before the files]
     #[arg(long, short)]
     pub(crate) namespace: Option<String>,
-    /// Text attribute that a model embeds: a column of tables, or the text of the chunks of documents
+    /// Embed this text attribute for semantic search: the name of a column, or `text` for the chunks of documents such as PDFs
     #[arg(long, value_name = "NAME")]
     pub(crate) embed: Option<String>,
-    /// Embedding model, from the server's settings [default: that of the attribute, or local/all-MiniLM-L6-v2]
+    /// Model for --embed, by its name in the server's settings
+    /// [default: the model that the attribute already uses, or local/all-MiniLM-L6-v2]
     #[arg(long, value_name = "NAME", requires = "embed")]
     pub(crate) model: Option<String>,
-    /// Read texts through links that lead out of their folder; tables are always read
+    /// Also read documents through symbolic links that lead out of the imported folder. Links to tables, such as CSV files, are always
+    /// followed
     #[arg(long)]
     pub(crate) follow_links: bool,
-    /// ndjson, json, csv, tsv, xlsx, ods, parquet, arrow, npy, fvecs, or text for documents [default: from the file extension]
+    /// Input format: ndjson, json, csv, tsv, xlsx, ods, parquet, arrow, npy, fvecs, or text for documents
+    /// [default: from the file extension]
     #[arg(long)]
     pub(crate) format: Option<String>,
-    /// Leave out a column or field, or the documents that match a pattern; may be repeated
+    /// Leave out this column or field. For folders of documents, skip the files that match this .gitignore-style pattern; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) exclude: Vec<String>,
-    /// Let documents without an expiry of their own expire after this many seconds
+    /// Let the imported rows expire after this many seconds, unless a row sets its own expiry
     #[arg(long, value_name = "SECONDS")]
     pub(crate) ttl_seconds: Option<u64>,
-    /// Attribute types and options, as in a write: inline JSON or the path of a JSON file
+    /// Attribute types and options, like `schema` in a write request: inline JSON or the path of a JSON file
     #[arg(long, value_name = "JSON")]
     pub(crate) schema: Option<String>,
-    /// cosine_distance, euclidean_squared or dot_product, for the first vectors of a namespace
+    /// Distance metric, if the namespace has no vectors yet: cosine_distance, euclidean_squared or dot_product
     #[arg(long, value_name = "NAME")]
     pub(crate) distance_metric: Option<String>,
-    /// Text encoding, such as shift_jis; among several files, those in UTF-8 stay so [default: detected]
+    /// Text encoding of the input, such as shift_jis. If several files are imported, files that are in UTF-8 are still read as UTF-8
+    /// [default: detected]
     #[arg(long, value_name = "NAME")]
     pub(crate) encoding: Option<String>,
     /// Action on invalid rows: abort stops the import, skip reports them and continues
@@ -71,37 +77,40 @@ pub struct ImportArgs {
 /// The flags for documents, which are cut into chunks.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DocumentArgs {
-    /// Maximum characters of a chunk, which also fits its model's tokens [default: 1000]
+    /// Maximum number of characters in a chunk of a document. Chunks that are embedded are also kept within the model's token limit
+    /// [default: 1000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
     pub(crate) chunk_size: Option<u32>,
-    /// Maximum characters that a chunk repeats of the one before [default: 15 % of its size]
+    /// Maximum number of characters that a chunk repeats from the previous chunk [default: 15 % of the chunk size]
     #[arg(long, value_name = "N")]
     pub(crate) chunk_overlap: Option<u32>,
-    /// Delete the chunks of files that are gone from the imported folders and patterns
+    /// Delete the chunks of previously imported files that no longer exist in the given folders and patterns
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Like --prune, and also for the files that are ignored or excluded
+    /// Delete the chunks of files that no longer exist, as --prune does, and also the chunks of files that are ignored or excluded
     #[arg(long)]
     pub(crate) prune_excluded: bool,
-    /// Keep running, and follow the changes to the documents; implies --prune-excluded
+    /// Keep running, and import documents again whenever they change; implies --prune-excluded
     #[arg(long, conflicts_with_all = ["dry_run", "ttl_seconds"])]
     pub(crate) watch: bool,
-    /// Give each git branch a branch of the namespace, whose name becomes an alias of the current one; implies --prune-excluded
+    /// Keep a separate branch of the namespace for each git branch. The name of the namespace becomes an alias for the branch that is
+    /// checked out; implies --prune-excluded
     #[arg(long, conflicts_with = "dry_run")]
     pub(crate) git: bool,
-    /// Read only the files that match this pattern, as in .gitignore, whatever their extension; may be repeated
+    /// Read only the files that match this .gitignore-style pattern, whatever their extension; may be repeated
     #[arg(long, value_name = "PATTERN")]
     pub(crate) include: Vec<String>,
-    /// Also read generated files, and those that .gitignore and .ignore name
+    /// Also read generated files, and files that .gitignore or .ignore excludes
     #[arg(long)]
     pub(crate) no_ignore: bool,
-    /// Program that prints the text of other formats, such as 'odt,rtf=pandoc -t markdown {}'; scan stands for PDFs without text; may be repeated
+    /// Convert files with these extensions by a command that prints their text, such as 'odt,rtf=pandoc -t markdown {}', where {} is the
+    /// file. Use `scan` as the extension for PDFs without text; may be repeated
     #[arg(long, value_name = "EXT=COMMAND", value_parser = parse_converter)]
     pub(crate) convert: Vec<Converter>,
     /// Seconds that reading or converting one document or spreadsheet may take [default: 300]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) read_timeout: Option<u64>,
-    /// The current folder replaces the one in which these chunks were imported before
+    /// Confirm that the folder was moved: treat it as the folder from which the namespace's chunks were imported before
     #[arg(long)]
     pub(crate) moved: bool,
 }
@@ -118,37 +127,40 @@ pub(crate) struct TableArgs {
     /// Rename a column or field; may be repeated
     #[arg(long, value_name = "OLD=NEW")]
     pub(crate) map: Vec<String>,
-    /// List that holds the rows inside a JSON document, such as data.products
+    /// Path to the list of rows inside a JSON file, such as data.products
     #[arg(long, value_name = "KEYS")]
     pub(crate) path: Option<String>,
-    /// Number the rows from 1, through all files, if there is no id column
+    /// Use row numbers as ids, counting from 1 across all files, for input that has no id column
     #[arg(long, conflicts_with = "id")]
     pub(crate) number_rows: bool,
-    /// Keep the objects of JSON documents instead of flattening them to names such as address.city
+    /// Keep nested JSON objects instead of flattening them to attributes such as address.city
     #[arg(long)]
     pub(crate) nested: bool,
-    /// Sheet of a spreadsheet [default: the first that has values]
+    /// Sheet to read from a spreadsheet [default: the first sheet that has values]
     #[arg(long, value_name = "NAME")]
     pub(crate) sheet: Option<String>,
-    /// Decimal separator: . or , [default: detected]
+    /// Decimal separator of numbers: '.' or ',' [default: detected]
     #[arg(long, value_name = "SIGN")]
     pub(crate) decimal: Option<String>,
-    /// Order of dates such as 3/4/2024: dmy or mdy
+    /// Order of day and month in dates such as 3/4/2024: dmy (day first) or mdy (month first)
     #[arg(long, value_name = "ORDER")]
     pub(crate) dates: Option<String>,
-    /// The first row of a table is data; its columns are column_1, column_2 and so on
+    /// Treat the first row of a table as data, and name the columns column_1, column_2 and so on
     #[arg(long)]
     pub(crate) no_header: bool,
-    /// Quotes in a table: double, backslash or none [default: detected]
+    /// Quoting style of a CSV or TSV file: double (a quote inside a value is doubled), backslash (it is escaped with a backslash) or none
+    /// [default: detected]
     #[arg(long, value_name = "STYLE")]
     pub(crate) quoting: Option<String>,
-    /// Type of a table's column, such as zip=string, price=float_comma or sold=dmy; may be repeated
+    /// Set the type of a column, such as zip=string, price=float_comma (decimal comma) or sold=dmy (dates with the day first); may be
+    /// repeated
     #[arg(long, value_name = "NAME=TYPE")]
     pub(crate) column: Vec<String>,
-    /// Column that holds JSON, which is stored as objects and lists; may be repeated
+    /// Parse the text of this column as JSON, and store it as objects and lists; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) json_column: Vec<String>,
-    /// Action on a text too long for an existing, filterable attribute: refuse or unfilter [default: refuse]
+    /// Action on a text above 4,096 bytes in an existing, filterable attribute: refuse rejects the row, unfilter makes the attribute
+    /// unfilterable [default: refuse]
     #[arg(long, value_name = "ACTION")]
     pub(crate) long_text: Option<String>,
 }

@@ -21,7 +21,7 @@ enum AdminCommand {
     /// Create, list and delete namespaces, and set their quotas and status
     #[command(subcommand, aliases = ["ns", "namespace"])]
     Namespaces(TenantCommand),
-    /// Print the size and usage of a namespace, or sums over all
+    /// Print the size and usage of one namespace, or the totals of all namespaces
     Stats {
         #[command(flatten)]
         target: TargetArgs,
@@ -29,20 +29,20 @@ enum AdminCommand {
     },
     /// Print the quotas of each tier
     Tiers(TargetArgs),
-    /// Print the changes to keys, quotas and statuses, newest first
+    /// Print the audit log of changes to API keys, quotas and statuses, newest first
     Audit(TargetArgs),
 }
 
 #[derive(Debug, Subcommand)]
 enum KeyCommand {
-    /// Create a key and print its secret, which cannot be shown again
+    /// Create an API key and print its secret, which cannot be shown again
     Create {
         #[command(flatten)]
         key: Subject,
-        /// read, write, admin or erase; each includes the ones before it
+        /// Role of the key: read, write, admin or erase. Each role includes the rights of the roles before it
         #[arg(long)]
         role: String,
-        /// Names or prefixes, such as 'acme-*', or '*' for all; may be repeated
+        /// Namespaces that the key may use: names, prefixes such as 'acme-*', or '*' for all; may be repeated
         #[arg(
             long,
             alias = "namespace",
@@ -51,41 +51,41 @@ enum KeyCommand {
             required = true
         )]
         namespaces: Vec<String>,
-        /// Show the key only documents that match, such as "team = 'sales'"
+        /// Let the key see only the documents that match this filter, such as "team = 'sales'"
         #[arg(long, short)]
         filter: Option<String>,
-        /// Attributes that the key never sees; may be repeated
+        /// Hide these attributes from the key; may be repeated
         #[arg(long, value_name = "ATTRIBUTES", value_delimiter = ',')]
         hide: Vec<String>,
-        /// Lifetime of the key [default: no expiry]
+        /// Seconds after which the key expires [default: no expiry]
         #[arg(long, value_name = "SECONDS")]
         ttl_seconds: Option<u64>,
-        /// Namespaces that the key may create [default: as in quota.default_tier]
+        /// Maximum number of namespaces that the key may create [default: the limit of the tier in quota.default_tier]
         #[arg(long, value_name = "COUNT")]
         max_namespaces: Option<u64>,
     },
-    /// Print or change the limit on the namespaces that a key creates
+    /// Print or change the number of namespaces that an API key may create
     Quotas {
         #[command(flatten)]
         key: Subject,
-        /// free, pro or enterprise: sets the limit of that tier
+        /// Use the limit of this tier: free, pro or enterprise
         #[arg(long)]
         tier: Option<String>,
-        /// max_namespaces=COUNT, or max_namespaces=null for no limit
+        /// New limit: max_namespaces=COUNT, or max_namespaces=null for no limit
         #[arg(value_name = "QUOTA=VALUE")]
         quotas: Vec<String>,
     },
-    /// List the stored keys
+    /// List the API keys that are stored in the bucket
     List(TargetArgs),
-    /// Replace a key's secret and print the new one
+    /// Replace the secret of an API key and print the new secret
     Rotate {
         #[command(flatten)]
         key: Subject,
-        /// Time for which the old secret still works
+        /// Seconds for which the old secret keeps working
         #[arg(long, value_name = "SECONDS", default_value_t = 0)]
         grace_seconds: u64,
     },
-    /// Revoke a key
+    /// Revoke an API key
     Revoke(Subject),
 }
 
@@ -95,7 +95,7 @@ enum TenantCommand {
     Create {
         #[command(flatten)]
         namespace: Subject,
-        /// A name for people [default: the namespace's]
+        /// Human-readable name [default: the name of the namespace]
         #[arg(long, value_name = "TEXT")]
         display_name: Option<String>,
         #[command(flatten)]
@@ -105,18 +105,19 @@ enum TenantCommand {
     List(TargetArgs),
     /// Print the status and quotas of a namespace
     Show(Subject),
-    /// Change quotas; the others stay as they are
+    /// Change the given quotas of a namespace, and keep its other quotas
     Quotas {
         #[command(flatten)]
         namespace: Subject,
         #[command(flatten)]
         quotas: QuotaArgs,
     },
-    /// Change the status
+    /// Change the status of a namespace, for example to suspend it
     Status {
         #[command(flatten)]
         namespace: Subject,
-        /// active, suspended, read_only or pending_deletion
+        /// New status: active, read_only (changes are refused), suspended (all requests are refused) or pending_deletion (suspended, and
+        /// deleted permanently after gc.undelete_grace)
         status: String,
     },
     /// Delete a namespace permanently, with its quotas and usage
@@ -133,10 +134,10 @@ struct Subject {
 
 #[derive(Debug, Args)]
 struct QuotaArgs {
-    /// free, pro or enterprise: sets all quotas
+    /// Set all quotas to the values of this tier: free, pro or enterprise
     #[arg(long)]
     tier: Option<String>,
-    /// Single quotas, such as max_vectors=50000 or max_batch_size=null
+    /// Individual quotas, such as max_vectors=50000, or max_batch_size=null for no limit
     #[arg(value_name = "QUOTA=VALUE")]
     quotas: Vec<String>,
 }

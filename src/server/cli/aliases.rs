@@ -21,16 +21,16 @@ enum AliasCommand {
         target: TargetArgs,
         alias: String,
         namespace: String,
-        /// Refuse unless the alias stands for this namespace
+        /// Switch the alias only if it currently points to this namespace, and fail otherwise
         #[arg(long, value_name = "NAMESPACE")]
         if_namespace: Option<String>,
     },
-    /// List aliases with their namespaces
+    /// List aliases and the namespaces that they point to
     List {
         #[command(flatten)]
         target: TargetArgs,
     },
-    /// Delete an alias, and leave its namespace
+    /// Delete an alias without deleting the namespace that it points to
     Delete {
         #[command(flatten)]
         target: TargetArgs,

@@ -12,7 +12,7 @@ pub(super) struct EvaluateCommand {
     target: TargetArgs,
     #[command(flatten)]
     args: EvaluateArgs,
-    /// The number of questions to print that lost most
+    /// Number of worst questions to list: the questions with the lowest nDCG or, in a comparison, with the largest loss
     #[arg(long, default_value_t = 5)]
     worst: usize,
     /// Print JSON, with the measures of every question

@@ -16,7 +16,7 @@ use crate::{config, http};
 pub(super) struct FollowCommand {
     #[command(flatten)]
     args: FollowArgs,
-    /// Serve the lag and the retained WAL to Prometheus, at /metrics of this address
+    /// Serve Prometheus metrics, such as the lag and the size of the WAL that PostgreSQL retains, at /metrics on this address
     #[arg(long, value_name = "HOST:PORT")]
     metrics_listen: Option<String>,
     #[command(flatten)]

@@ -18,11 +18,11 @@ pub(super) struct SnapshotArgs {
 
 #[derive(Debug, Subcommand)]
 enum SnapshotCommand {
-    /// Name the current state of a namespace
+    /// Save the current state of a namespace as a named snapshot
     Create {
         #[command(flatten)]
         subject: Subject,
-        /// Name of the snapshot [default: the time]
+        /// Name of the snapshot [default: the current time]
         name: Option<String>,
     },
     /// List the snapshots of a namespace, oldest first
@@ -33,7 +33,7 @@ enum SnapshotCommand {
         subject: Subject,
         name: String,
     },
-    /// Restore a snapshot
+    /// Restore a namespace from a snapshot
     Restore {
         #[command(flatten)]
         subject: Subject,
@@ -55,25 +55,25 @@ enum BackupCommand {
     Create {
         #[command(flatten)]
         subject: Subject,
-        /// Name of the backup [default: the time]
+        /// Name of the backup [default: the current time]
         name: Option<String>,
-        /// Bucket URL or directory [default: backup.url, or else the namespace's own bucket]
+        /// Bucket URL or directory to write the backup to [default: the setting backup.url, or else the namespace's own bucket]
         #[arg(long, value_name = "URL")]
         to: Option<String>,
-        /// Copy all files
+        /// Copy all files, even those that the previous backup already has
         #[arg(long)]
         full: bool,
     },
     /// List the backups of a namespace, oldest first
     List(Repository),
-    /// Read every file of a backup and compare its hash
+    /// Check a backup by reading every file and comparing it with its recorded hash
     Verify {
         #[command(flatten)]
         repository: Repository,
         /// Name of the backup [default: the newest]
         name: Option<String>,
     },
-    /// Delete a backup and the files that no other shares
+    /// Delete a backup, and those of its files that no other backup uses
     Delete {
         #[command(flatten)]
         repository: Repository,
@@ -102,7 +102,7 @@ struct Subject {
 struct Repository {
     #[command(flatten)]
     subject: Subject,
-    /// Bucket URL or directory of the backups [default: backup.url, or else the namespace's own bucket]
+    /// Bucket URL or directory that holds the backups [default: the setting backup.url, or else the namespace's own bucket]
     #[arg(long, value_name = "URL")]
     from: Option<String>,
 }
@@ -115,7 +115,7 @@ struct Destination {
     /// Replace the documents of the original namespace if it exists
     #[arg(long, conflicts_with = "target")]
     overwrite: bool,
-    /// Restore although documents were erased since, which this may bring back
+    /// Restore even if documents have been erased since the snapshot or backup was made. This may bring the erased documents back
     #[arg(long)]
     include_erased: bool,
 }

@@ -25,10 +25,11 @@ const MISSED_DEADLINE: &str = "erasure is behind its deadline";
 pub(super) struct MaintainArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Time after which it exits, and leaves the rest to the next run. It must exceed the longest merge or index build
+    /// Time after which the command exits and leaves the remaining work to the next run. The limit must exceed the duration of the
+    /// longest compaction or index build
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_limit)]
     time_limit: Duration,
-    /// Time between two visits to all namespaces; other runs visit only those that were written to
+    /// Interval between runs that check all namespaces. The runs in between check only namespaces that were written to
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
     sweep_every: Duration,
 }

@@ -10,15 +10,15 @@ use super::target::TargetArgs;
 pub(super) struct McpArgs {
     #[command(flatten)]
     pub(super) target: TargetArgs,
-    /// Folder of documents to import and keep up to date; without --url and --storage-url, into the user's cache folder
+    /// Folder of documents to import and keep up to date. Without --url or --storage-url, the index is stored in the user's cache folder
     pub(super) folder: Option<PathBuf>,
-    /// Namespace for the folder [default: the folder's name]
+    /// Namespace to import the folder into [default: the name of the folder]
     #[arg(long, short, requires = "folder")]
     pub(super) namespace: Option<String>,
-    /// Find the folder's documents only by their words, without a model
+    /// Search the folder's documents by keywords only, without an embedding model
     #[arg(long, requires = "folder")]
     pub(super) no_embed: bool,
-    /// Options of `import` for the folder, after --
+    /// Options of `elacsym import` to apply to the folder, given after --
     #[arg(last = true, value_name = "OPTION", requires = "folder")]
     pub(super) import_options: Vec<String>,
 }

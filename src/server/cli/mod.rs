@@ -68,14 +68,14 @@ struct Cli {
 enum Command {
     /// Serve the HTTP and gRPC APIs over a bucket or a local directory
     Serve(serve_args::ServeArgs),
-    /// Offer a server, a bucket or a folder of documents to an assistant, by MCP on standard input and output
+    /// Let an AI assistant search a server, a bucket or a folder, over MCP on standard input and output
     Mcp(mcp_args::McpArgs),
-    /// Import files into a namespace: NDJSON, JSON, CSV, TSV, spreadsheets, Parquet, Arrow, .npy, .fvecs, and documents such as PDF, Word, HTML, Markdown and source code
+    /// Import data files (such as JSON, CSV or Parquet) or documents (such as PDF or Word) into a namespace
     Import(Box<import::ImportCommand>),
-    /// Keep namespaces equal to tables of PostgreSQL: copy them, and then apply each transaction
+    /// Copy PostgreSQL tables into namespaces, and keep applying their changes
     #[cfg(feature = "postgres")]
     Follow(Box<follow::FollowCommand>),
-    /// Keep namespaces equal to tables of PostgreSQL; needs the Cargo feature `postgres`
+    /// Copy PostgreSQL tables into namespaces; needs the Cargo feature `postgres`
     #[cfg(not(feature = "postgres"))]
     Follow {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
@@ -83,36 +83,36 @@ enum Command {
     },
     /// Export a namespace to a file: NDJSON, CSV or Parquet
     Export(export::ExportCommand),
-    /// Search a namespace, and print its rows as JSON or excerpts of its files
+    /// Search a namespace, and print the results as JSON or as text excerpts
     #[command(alias = "search")]
     Query(query::QueryArgs),
-    /// Measure how well searches answer judged questions: nDCG, recall and MRR
+    /// Measure search quality (nDCG, recall and MRR) against relevance judgments
     Evaluate(evaluate::EvaluateCommand),
     /// List, describe, branch, delete and undelete namespaces
     Ns(namespaces::NsArgs),
-    /// Set, list and delete aliases: names that stand for a namespace
+    /// Set, list and delete aliases, which are alternative names for namespaces
     Alias(aliases::AliasArgs),
     /// Create, list, delete and restore snapshots
     Snapshot(history::SnapshotArgs),
     /// Create, list, verify and delete backups
     Backup(history::BackupArgs),
-    /// Restore a backup
+    /// Restore a namespace from a backup
     Restore(history::RestoreArgs),
     /// Manage API keys, quotas and statuses, and print usage and the audit log
     Admin(Box<admin::AdminArgs>),
-    /// Show a server's requests, latency, cache, store and busiest namespaces, live
+    /// Show a live view of a server's requests, latency, cache, object store and busiest namespaces
     Top(top::TopArgs),
-    /// Print a stored object as JSON, or list keys (read-only)
+    /// Print an object of the bucket as JSON, or list object keys (read-only)
     Inspect(InspectArgs),
-    /// Verify every stored object and report damaged, missing and orphaned ones (read-only without --repair)
+    /// Check the bucket for damaged, missing and orphaned objects (read-only without --repair)
     Fsck(FsckArgs),
-    /// Do the flushes, merges, index builds, erasures, backups and garbage collection that are due in a bucket, and exit
+    /// Run the flushes, compactions, index builds, erasures, backups and garbage collection that are due, and exit
     Maintain(maintain::MaintainArgs),
-    /// Delete unreferenced objects and the data of deleted namespaces
+    /// Collect garbage: delete unreferenced objects and the data of deleted namespaces
     Gc(GcArgs),
-    /// Validate the settings, run the store's conformance checks and remove files left by crashes
+    /// Validate the settings, test that the object store is suitable, and remove files left by crashes
     Doctor(DoctorArgs),
-    /// Check whether the configured server is ready; exits with 0 if so
+    /// Exit with status 0 if the server that the settings describe is ready
     Health(SettingsArgs),
     #[command(name = READ_COMMAND, hide = true)]
     ReadDocument(child::ChildArgs),
@@ -127,7 +127,7 @@ struct SettingsArgs {
     /// Settings file [default: config/elacsym.toml, if it exists]
     #[arg(long, value_name = "PATH")]
     config: Option<PathBuf>,
-    /// Any other setting, such as --set log.level=debug; may be repeated
+    /// Override any setting, such as --set log.level=debug; may be repeated
     #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
     set: Vec<String>,
 }
@@ -136,7 +136,7 @@ struct SettingsArgs {
 struct InspectArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Object key, such as ns/ID/wal/000000000000/000, or a prefix ending in / to list
+    /// Object key to print, such as ns/ID/wal/000000000000/000, or a prefix ending in / whose keys are listed
     key: String,
 }
 
@@ -144,18 +144,19 @@ struct InspectArgs {
 struct FsckArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Rebuild damaged index files, rewrite damaged copies, remove stale quarantine markers and have missing vectors made; report objects that must be
-    /// restored from a backup
+    /// Rebuild damaged index files, rewrite damaged copies, remove stale quarantine markers and have missing embeddings computed. Objects
+    /// that must be restored from a backup are reported
     #[arg(long)]
     repair: bool,
-    /// With --repair: discard unreadable log entries and their documents to bring their namespaces back online
+    /// With --repair: discard unreadable entries of the write-ahead log, so that their namespaces work again. The writes in those entries
+    /// are lost
     #[arg(long, requires = "repair")]
     accept_loss: bool,
-    /// Also print each namespace's document count and a checksum that is stable across flushes and merges
+    /// Also print each namespace's document count, and a checksum of its documents that flushes and compactions do not change
     #[arg(long)]
     sum: bool,
-    /// Also have the models embed every text again, and report vectors that differ; with --repair, replace them. Providers charge
-    /// for this
+    /// Also embed every text again, and report stored vectors that differ from the result. With --repair, replace those vectors. Model
+    /// providers charge for these calls
     #[arg(long)]
     compare_vectors: bool,
     /// Namespace to check [default: all]
@@ -166,7 +167,7 @@ struct FsckArgs {
 struct GcArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Print the keys that would be deleted; delete nothing
+    /// Print the keys of the objects that would be deleted, and delete nothing
     #[arg(long)]
     dry_run: bool,
     /// Namespace to garbage-collect [default: all, including deleted ones]
@@ -177,8 +178,8 @@ struct GcArgs {
 struct DoctorArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Also race writers, take a namespace through its life and measure latencies and requests, all under a scratch prefix that is
-    /// removed. Prints a report without keys, bucket or endpoint
+    /// Also test concurrent writers and the whole life cycle of a namespace, and measure latencies and request counts. The tests use a
+    /// temporary prefix that is removed afterwards. The report contains no credentials, bucket name or endpoint
     #[arg(long)]
     thorough: bool,
 }

@@ -36,7 +36,7 @@ enum NsCommand {
         source: String,
         branch: String,
     },
-    /// Delete a namespace; `undelete` can restore it during the undelete period (a day by default)
+    /// Delete a namespace; `undelete` can restore it for a day by default (gc.undelete_grace)
     Delete {
         #[command(flatten)]
         target: TargetArgs,

@@ -17,18 +17,20 @@ pub(super) struct QueryArgs {
     #[command(flatten)]
     target: TargetArgs,
     namespace: String,
-    /// Text to search for in all full-text attributes, and by meaning in embedded ones; if omitted, rows are ordered by id
+    /// Text to search for, by keywords in all full-text attributes and semantically in embedded attributes. Without a text or --rank-by,
+    /// rows are listed in order of id
     text: Option<String>,
-    /// Filter, such as "year >= 1900 AND artist = 'Blake'"
+    /// Return only rows that match this filter, such as "year >= 1900 AND artist = 'Blake'"
     #[arg(long, short)]
     filter: Option<String>,
-    /// Maximum number of rows
+    /// Maximum number of rows to return
     #[arg(long, short, default_value_t = 10)]
     limit: u32,
-    /// Ranking, as in the API: '["year", "desc"]'
+    /// Rank by this JSON expression, like `rank_by` in the query API, such as '["year", "desc"]'
     #[arg(long, value_name = "JSON", conflicts_with = "text")]
     rank_by: Option<String>,
-    /// Weight of meaning against words, 0 to 1 [default: 0.5 if an attribute is embedded]
+    /// Weight of semantic search against keyword search, from 0 (keywords only) to 1 (embeddings only)
+    /// [default: 0.5 if an attribute is embedded]
     #[arg(long, value_name = "WEIGHT", requires = "text")]
     semantic: Option<f64>,
     /// Print only the best row for each value of this attribute, such as `source` for the chunks of files
@@ -37,10 +39,11 @@ pub(super) struct QueryArgs {
     /// Search this namespace too; may be repeated
     #[arg(long, value_name = "NAMESPACE")]
     also: Vec<String>,
-    /// Maximum chunks of each file [default: 3 as text]
+    /// Maximum number of chunks to print for each imported file [default: 3 with text output]
     #[arg(long, value_name = "N", conflicts_with = "one_per", value_parser = clap::value_parser!(u32).range(1..))]
     per_file: Option<u32>,
-    /// Form of the results: json, or text for excerpts of chunks by file [default: text for a search of files in a terminal, and otherwise json]
+    /// Output format: json, or text for excerpts grouped by file
+    /// [default: text when imported files are searched in a terminal, otherwise json]
     #[arg(long, short, value_name = "FORM")]
     output: Option<Output>,
 }

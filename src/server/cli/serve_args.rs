@@ -16,13 +16,13 @@ pub(super) struct ServeArgs {
     /// Address and port to listen on; port 0 picks a free one
     #[arg(long, value_name = "ADDR:PORT")]
     listen: Option<String>,
-    /// Load 2,000 sample records into namespace `tate`, once, and print queries to try
+    /// Load 2,000 sample records into the namespace `tate`, unless they are already loaded, and print queries to try
     #[arg(long)]
     demo: bool,
-    /// Offer the embedding model local/all-MiniLM-L6-v2, a download of 90 MB; with --demo, embed the titles
+    /// Enable the embedding model local/all-MiniLM-L6-v2, a download of 90 MB. With --demo, also embed the titles of the sample records
     #[arg(long)]
     embed: bool,
-    /// Port for HTTP, on the configured address
+    /// Port for HTTP, on the IP address of the setting server.listen
     #[arg(long, value_name = "PORT", conflicts_with = "listen")]
     http_port: Option<u16>,
     /// Port for gRPC [default: 50051 if HTTP is on 127.0.0.1:3000 or off, otherwise none]
@@ -34,22 +34,24 @@ pub(super) struct ServeArgs {
     /// Serve only HTTP
     #[arg(long)]
     no_grpc: bool,
-    /// Serve only gRPC, and so no console and no metrics
+    /// Serve only gRPC. This also turns off the web console and the metrics
     #[arg(long, conflicts_with = "no_grpc")]
     no_http: bool,
     /// Log at level debug
     #[arg(long)]
     debug: bool,
-    /// VecStore's name for --storage-url; its variable DB_PATH applies if no store is configured and ./elacsym-data does not exist
+    /// Same as --storage-url, for compatibility with VecStore. VecStore's variable DB_PATH is used only if no store is configured and
+    /// ./elacsym-data does not exist
     #[arg(short, long, value_name = "PATH", conflicts_with = "storage_url")]
     db_path: Option<String>,
-    /// VecStore's name for --storage-url with tenants; overrides --db-path
+    /// Same as --storage-url, for compatibility with VecStore's multi-tenant mode; overrides --db-path
     #[arg(long, value_name = "PATH", conflicts_with = "storage_url")]
     namespace_root: Option<String>,
-    /// Has no effect: namespaces are always on
+    /// Accepted for compatibility with VecStore. The flag has no effect, because namespaces are always enabled
     #[arg(long)]
     namespaces: bool,
-    /// Refuse VecStore's records with other dimensions [default: those of a namespace's first vector]
+    /// Reject vectors written through the VecStore API unless they have N dimensions
+    /// [default: the dimensions of each namespace's first vector]
     #[arg(long, value_name = "N")]
     dimension: Option<usize>,
 }

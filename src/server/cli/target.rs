@@ -20,13 +20,13 @@ pub(super) struct ServerArgs {
     /// Address of the server [default: http://127.0.0.1:3000]
     #[arg(long, value_name = "URL", env = "ELACSYM_URL")]
     url: Option<String>,
-    /// PEM file of an authority to trust for https://, besides the system's
+    /// PEM file of a certificate authority to trust for https://, in addition to the system's authorities
     #[arg(long, value_name = "PATH")]
     ca_cert: Option<PathBuf>,
     /// PEM file of the client certificate, for mutual TLS
     #[arg(long, value_name = "PATH")]
     client_cert: Option<PathBuf>,
-    /// PEM file of its private key, unless that is in the same file
+    /// PEM file of the client certificate's private key, unless the --client-cert file contains the key
     #[arg(long, value_name = "PATH", requires = "client_cert")]
     client_key: Option<PathBuf>,
 }
