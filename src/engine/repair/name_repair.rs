@@ -40,7 +40,7 @@ pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bo
         return Ok(());
     }
     Err(Error::corrupted(format!(
-        "name record `{key}` is damaged and cannot be reconstructed: overwrite it from a backup"
+        "name record `{key}` is damaged and cannot be reconstructed: overwrite it from a copy of the bucket"
     ))
     .with_fact(Fact::Object(key.into())))
 }

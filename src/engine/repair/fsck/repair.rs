@@ -318,15 +318,15 @@ impl Repairer<'_> {
 fn remedy(kind: KeyKind) -> &'static str {
     match kind {
         KeyKind::Documents | KeyKind::Deletions => {
-            "it is the only copy of these documents or deletions: overwrite it from a backup"
+            "it is the only copy of these documents or deletions: overwrite it from a copy of the bucket, or restore the namespace from a backup"
         }
         KeyKind::Slot => {
-            "it is the only copy of a log entry: overwrite it from a backup, or accept the loss of its documents with --accept-loss"
+            "it is the only copy of a log entry: overwrite it from a copy of the bucket, or accept the loss of its documents with --accept-loss"
         }
         KeyKind::Manifest => {
             "older manifests and the log are read instead; it is deleted once two newer ones exist"
         }
         KeyKind::Index => "it could not be rebuilt from its documents: see above",
-        _ => "overwrite it from a backup",
+        _ => "overwrite it from a copy of the bucket",
     }
 }
