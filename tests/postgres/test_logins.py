@@ -27,7 +27,7 @@ from rig import OWNER, PROGRAMS, Postgres
 
 pytestmark = pytest.mark.quick
 
-GUIDE = " ".join((ROOT / "docs/guides/postgres.md").read_text().split())
+GUIDE = " ".join((ROOT / "docs/reference/postgres.md").read_text().split())
 TLS_REQUEST = struct.pack("!I", 80877103)
 RULES = """
 local all all trust
