@@ -48,6 +48,12 @@ def blocks(page):
     return [Block(f"{page}:{line}", block[2], re.sub(rf"(?m)^{block[1]}", "", block[3])) for line, block in lines]
 
 
+def opening_blocks(page):
+    """Returns the blocks before the first section of a page."""
+    n_lines = (ROOT / page).read_text().partition("\n## ")[0].count("\n")
+    return [block for block in blocks(page) if int(block.place.rpartition(":")[2]) <= n_lines]
+
+
 class Reader(contextlib.ExitStack):
     """A person with an empty folder, the command `elacsym`, and `python` with the packages of a page."""
 
@@ -77,16 +83,16 @@ class Reader(contextlib.ExitStack):
         self.python = python
         self.environment["PATH"] = os.pathsep.join([str(Path(python).parent), self.environment["PATH"]])
 
-    def follow(self, page, replacements=None, untested=None):
+    def follow(self, page, replacements=None, untested=None, select=blocks):
         """Runs a page, and returns what each block has printed.
 
         `replacements` puts local stand-ins into the text. `untested` has a piece of each block that cannot run, with
-        the reason.
+        the reason. `select` lists the blocks to run.
         """
         replacements, untested, outputs = replacements or {}, untested or {}, []
         for piece in [*replacements, *untested]:
             assert any(piece in block.text for block in blocks(page)), f"no block of {page} has `{piece}`"
-        for block in blocks(page):
+        for block in select(page):
             if reason := next((reason for piece, reason in untested.items() if piece in block.text), None):
                 self.report(block.place, reason)
                 continue

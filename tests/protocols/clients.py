@@ -129,7 +129,3 @@ def fields_json(fields):
 def row_json(row):
     vector = {"vector": list(row.vector)} if row.vector else {}
     return {"id": value_json(row.id), **vector, **fields_json(row.attributes)}
-
-
-def manual_block(page, language, index=0):
-    return re.findall(f"```{language}\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)[index]

@@ -6,7 +6,6 @@ from processes import BINARY
 UNTESTED = {
     "--go_out": "needs Go",
     "import pb ": "needs Go",
-    "grpc_pass": "needs a certificate; test_programs.py runs it in nginx",
 }
 
 

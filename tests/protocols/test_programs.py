@@ -1,4 +1,4 @@
-"""The nginx example of docs/grpc.md, Node's client, TLS, and the flags that choose ports and stores."""
+"""The shipped nginx file, Node's client, TLS, and the flags that choose ports and stores."""
 
 import os
 import ssl
@@ -6,7 +6,7 @@ import urllib.request
 
 import grpc
 import pytest
-from clients import BY_ID, ROOT, Node, document, fails, grpc_address, manual_block
+from clients import BY_ID, ROOT, Node, document, fails, grpc_address
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from grpc_health.v1.health_pb2_grpc import HealthStub
 from processes import BINARY, WITH_KEYS, Server, eventually, free_address
@@ -41,7 +41,8 @@ def test_grpc_uses_the_certificate_of_the_server(processes, certificate):
 
 
 def test_nginx_example_ends_tls_for_grpc_and_http(processes, certificate):
-    server, address, block = Node(processes, WITH_KEYS), free_address(), manual_block("grpc.md", "nginx")
+    server, address = Node(processes, WITH_KEYS), free_address()
+    block = (ROOT / "deploy/nginx/elacsym.conf").read_text()
     block = block.replace("listen 443", f"listen {address}").replace("/etc/nginx/tls", str(processes.folder))
     block = block.replace(DEFAULT_ADDRESS, server.address).replace("http://127.0.0.1:3000", server.url)
     folders = "".join(f"{name}_temp_path {name};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))

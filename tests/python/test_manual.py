@@ -1,12 +1,13 @@
 """The code blocks of the guides run in their printed order, in one empty folder, and so does the notebook."""
 
 import os
+import re
 import sys
 
 import nbclient
 import nbformat
 import pytest
-from guide import ROOT, Reader, blocks
+from guide import ROOT, Reader, blocks, opening_blocks
 from mock_models import FACT, MockModels
 
 # The pages that have code blocks and are not followed here.
@@ -15,12 +16,15 @@ OTHER_PAGES = {
     "grpc": "tests/protocols/test_manual.py follows it",
     "qdrant": "tests/qdrant/test_manual.py follows it",
     "embedding": "its blocks are the engine's doctests",
+    "installation": "the build that these suites test",
     **dict.fromkeys(
-        ["configuration", "errors", "maintenance", "mcp", "monitoring", "operating", "recovery", "scaling"]
-        + ["deployment", "security", "stores", "testing", "troubleshooting"],
-        "a reference, whose blocks are separate forms for an operator's own store, cluster or clone",
+        ["configuration", "errors", "mcp", "testing"],
+        "a reference, whose blocks are separate forms for a reader's own server, folder or clone",
     ),
 }
+# After its first example, each has separate forms for an operator's own store or cluster.
+OPERATE_SECTION = (ROOT / "docs/SUMMARY.md").read_text().partition("# Operate\n")[2].partition("\n# ")[0]
+OPERATE_PAGES = re.findall(r"\((.*)\.md\)", OPERATE_SECTION)
 GUIDES = {"getting-started", "models", "python", "frameworks", "applications", "quick-reference"}
 # The pages of `docs/guides/` that need more than a server, or print figures that vary.
 OWN_TESTS = {"from-qdrant", "from-turbopuffer", "postgres", "scale-to-zero", "tuning"}
@@ -63,7 +67,7 @@ def follow_guide(reader, name):
 
 def test_each_page_with_code_is_a_guide_or_is_listed_with_its_reason():
     pages = {page.stem for page in (ROOT / "docs").glob("*.md") if blocks(f"docs/{page.name}")}
-    assert pages == GUIDES | OTHER_PAGES.keys()
+    assert pages - {*OPERATE_PAGES} == GUIDES | OTHER_PAGES.keys()
 
 
 def test_readme(reader):
@@ -72,7 +76,7 @@ def test_readme(reader):
 
 
 def test_getting_started(reader, embed_flags):
-    reader.follow("docs/getting-started.md", untested={"git clone": "the build that these suites test"})
+    reader.follow("docs/getting-started.md")
     assert (reader.folder / "films.parquet").exists()
     reader.run_shell(f"elacsym serve --demo {embed_flags}\n", "the server with a model")
     reader.run_shell('elacsym query tate "sadness and grief" --limit 3', "the search by meaning")
@@ -90,6 +94,12 @@ def test_quick_reference(reader):
 def test_guide_prints_what_it_says(reader, name):
     assert any(block.language == "text" for block in blocks(f"docs/guides/{name}.md"))
     follow_guide(reader, name)
+
+
+@pytest.mark.parametrize("name", OPERATE_PAGES)
+def test_operate_page_opens_with_an_example_that_runs(reader, name):
+    reader.run_shell("elacsym serve --demo\n", "the server of Getting started")
+    assert any(reader.follow(f"docs/{name}.md", select=opening_blocks))
 
 
 def test_tuning_trades_work_for_recall(reader):

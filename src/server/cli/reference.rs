@@ -15,6 +15,44 @@ struct SharedOptions {
     options: Vec<Arg>,
 }
 
+impl SharedOptions {
+    fn is_taken_by(&self, command: &Command) -> bool {
+        let arguments = arguments(command);
+        self.options
+            .iter()
+            .all(|option| has_option(&arguments, option))
+    }
+
+    /// The paths of the commands below `parent` that lack these options.
+    fn exceptions(&self, parent: &Command, prefix: &str) -> Vec<String> {
+        let mut paths = Vec::new();
+        for command in listed_commands(parent) {
+            let path = format!("{prefix}{}", command.get_name());
+            if command.has_subcommands() {
+                paths.extend(self.exceptions(command, &format!("{path} ")));
+            } else if !self.is_taken_by(command) {
+                paths.push(format!("`{path}`"));
+            }
+        }
+        paths
+    }
+
+    fn section(&self, root: &Command) -> String {
+        format!(
+            "## {}\n\nEvery command takes these options, except {}.\n{}",
+            self.heading,
+            self.exceptions(root, "").join(", "),
+            table(&self.options)
+        )
+    }
+}
+
+fn listed_commands(parent: &Command) -> impl Iterator<Item = &Command> {
+    parent
+        .get_subcommands()
+        .filter(|command| command.get_name() != "help" && !command.is_hide_set())
+}
+
 fn arguments(command: &Command) -> Vec<Arg> {
     let is_listed = |argument: &&Arg| {
         !argument.is_hide_set() && !["help", "version"].contains(&argument.get_id().as_str())
@@ -82,26 +120,18 @@ fn section(command: &Command, path: &str, shared_options: &[SharedOptions]) -> S
         .get_about()
         .map(ToString::to_string)
         .unwrap_or_default();
-    let mut text = format!("\n{heading_marks} {path}\n\n{about}.");
+    let text = format!("\n{heading_marks} {path}\n\n{about}.");
     if command.has_subcommands() {
         return format!(
             "{text}\n{}",
             sections(command, &format!("{path} "), shared_options)
         );
     }
-    let (mut own_arguments, mut links) = (arguments(command), Vec::new());
-    for SharedOptions { heading, options } in shared_options {
-        if options
-            .iter()
-            .all(|option| has_option(&own_arguments, option))
-        {
-            own_arguments.retain(|argument| !has_option(options, argument));
-            let name = heading.to_lowercase();
-            links.push(format!("[{name}](#{})", name.replace(' ', "-")));
+    let mut own_arguments = arguments(command);
+    for group in shared_options {
+        if group.is_taken_by(command) {
+            own_arguments.retain(|argument| !has_option(&group.options, argument));
         }
-    }
-    if !links.is_empty() {
-        text += &format!(" Takes the {}.", links.join(" and "));
     }
     let usage = command.clone().render_usage().to_string();
     format!(
@@ -112,10 +142,7 @@ fn section(command: &Command, path: &str, shared_options: &[SharedOptions]) -> S
 }
 
 fn sections(parent: &Command, prefix: &str, shared_options: &[SharedOptions]) -> String {
-    let commands = parent
-        .get_subcommands()
-        .filter(|command| command.get_name() != "help" && !command.is_hide_set());
-    commands
+    listed_commands(parent)
         .map(|command| {
             section(
                 command,
@@ -134,11 +161,9 @@ fn reference() -> String {
     server.retain(|option| !has_option(&settings, option));
     let shared_options = [("Settings options", settings), ("Server options", server)]
         .map(|(heading, options)| SharedOptions { heading, options });
-    let tables = shared_options
-        .each_ref()
-        .map(|group| format!("## {}\n{}", group.heading, table(&group.options)));
     let mut root = Cli::command();
     root.build();
+    let tables = shared_options.each_ref().map(|group| group.section(&root));
     tables.join("\n") + &sections(&root, "", &shared_options)
 }
 
