@@ -44,7 +44,8 @@ pub struct ImportArgs {
     /// Let the imported rows expire after this many seconds, unless a row sets its own expiry
     #[arg(long, value_name = "SECONDS")]
     pub(crate) ttl_seconds: Option<u64>,
-    /// Attribute types and options, like `schema` in a write request: inline JSON or the path of a JSON file
+    /// Attribute types and options, like `schema` in a write request: inline JSON or the path of a JSON file. The other attributes of an
+    /// export keep the declarations of its FILE.schema.json
     #[arg(long, value_name = "JSON")]
     pub(crate) schema: Option<String>,
     /// Distance metric, if the namespace has no vectors yet: cosine_distance, euclidean_squared or dot_product

@@ -20,13 +20,11 @@ pub(super) struct LoadOptions<'a> {
 }
 
 impl LoadOptions<'_> {
-    /// The declarations of `--schema`, or of the schema file beside an input, with that of `--embed`. Errors: as [`Self::parameters`].
+    /// The declarations of the schema file beside an input, of `--schema` and of `--embed`. Errors: as [`Self::parameters`].
     pub(super) fn declarations(&self, input: Option<&Input>) -> Result<Option<Map<String, Value>>> {
         let mut schema = self.schema_file(input)?;
         if let (None, Some(text)) = (&schema, &self.args.schema) {
-            let invalid =
-                |error| Error::invalid("--schema is not JSON of a schema").with_source(error);
-            let declarations = serde_json::from_str(text).map_err(invalid)?;
+            let declarations = parse_inline_schema(text)?;
             // A file of rows is otherwise sent with the text as it was typed.
             if input.is_none() || self.args.embed.is_some() {
                 schema = Some(declarations);
@@ -173,24 +171,37 @@ impl LoadOptions<'_> {
         json!({"type": "string", "embed": model.unwrap_or(ModelSettings::DEFAULT_NAME)})
     }
 
-    /// Reads the schema file that `--schema` names, or else the one beside the input; `None` if there is none.
+    /// Reads the schema file beside the input, and replaces the attributes that `--schema` declares. Without that file, reads the file
+    /// that `--schema` names; `None` if there is neither.
     fn schema_file(&self, input: Option<&Input>) -> Result<Option<Map<String, Value>>> {
-        let path = match (
-            &self.args.schema,
-            input.and_then(|input| input.location.regular_file()),
-        ) {
-            (Some(text), _) if text.trim_start().starts_with('{') => None,
-            (Some(path), _) => Some(PathBuf::from(path)),
-            (None, path) => path
-                .map(|path| {
-                    PathBuf::from(OsString::from_iter([
-                        path.as_os_str(),
-                        SCHEMA_SUFFIX.as_ref(),
-                    ]))
-                })
-                .filter(|path| path.is_file()),
+        let exported_path = input
+            .and_then(|input| input.location.regular_file())
+            .map(|path| {
+                PathBuf::from(OsString::from_iter([
+                    path.as_os_str(),
+                    SCHEMA_SUFFIX.as_ref(),
+                ]))
+            })
+            .filter(|path| path.is_file());
+        let exported = exported_path
+            .map(|path| self.read_schema(&path))
+            .transpose()?;
+        let Some(argument) = &self.args.schema else {
+            return Ok(exported);
         };
-        path.map(|path| self.read_schema(&path)).transpose()
+        let given = if !argument.trim_start().starts_with('{') {
+            self.read_schema(Path::new(argument))?
+        } else if exported.is_some() {
+            parse_inline_schema(argument)?
+        } else {
+            return Ok(None);
+        };
+        let mut schema = exported.unwrap_or_default();
+        for (name, declaration) in given {
+            let declaration = with_exported_metric(declaration, schema.get(&name));
+            schema.insert(name, declaration);
+        }
+        Ok(Some(schema))
     }
 
     fn read_schema(&self, path: &Path) -> Result<Map<String, Value>> {
@@ -209,4 +220,28 @@ impl LoadOptions<'_> {
         }
         Ok(schema)
     }
+}
+
+fn parse_inline_schema(text: &str) -> Result<Map<String, Value>> {
+    serde_json::from_str(text)
+        .map_err(|error| Error::invalid("--schema is not JSON of a schema").with_source(error))
+}
+
+/// An export records the distance metric in the declarations of its vectors, so a vector that is declared anew would lose the metric.
+fn with_exported_metric(declaration: Value, exported: Option<&Value>) -> Value {
+    let Some(metric) = exported.and_then(|exported| exported["ann"].get("distance_metric")) else {
+        return declaration;
+    };
+    let kind = declaration.as_str().or(declaration["type"].as_str());
+    let is_vector = kind.is_some_and(|kind| kind.starts_with('[') && !kind.starts_with("[]"));
+    let names_no_metric = matches!(declaration["ann"], Value::Null | Value::Bool(true));
+    if !is_vector || !names_no_metric {
+        return declaration;
+    }
+    let mut options = match declaration {
+        Value::Object(_) => declaration,
+        kind => json!({"type": kind}),
+    };
+    options["ann"] = json!({"distance_metric": metric});
+    options
 }
