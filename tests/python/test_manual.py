@@ -24,7 +24,7 @@ OTHER_PAGES = {
 }
 # After its first example, each has separate forms for an operator's own store or cluster.
 OPERATE_SECTION = (ROOT / "docs/SUMMARY.md").read_text().partition("# Operate\n")[2].partition("\n# ")[0]
-OPERATE_PAGES = re.findall(r"\((.*)\.md\)", OPERATE_SECTION)
+OPERATE_PAGES = re.findall(r"\]\((.*)\.md\)", OPERATE_SECTION)
 GUIDES = {"getting-started", "models", "python", "frameworks", "applications", "quick-reference"}
 # The pages of `docs/guides/` that need more than a server, or print figures that vary.
 OWN_TESTS = {"from-qdrant", "from-turbopuffer", "postgres", "scale-to-zero", "tuning"}
