@@ -1,7 +1,7 @@
 """Measures the figures of docs/performance.md in one run, and writes its tables and charts, and those of the README.
 
-FOLDER is the set `passages-256` of docs/testing.md. At the default sizes, a run needs about half an hour of two idle
-cores, 16 GiB of memory and 15 GB of disk. Progress goes to standard error.
+FOLDER is the set `passages-256` of docs/testing.md. At the default sizes, a run needs about two hours of two idle
+cores, 16 GiB of memory and 25 GB of disk. Progress goes to standard error.
 """
 
 import argparse
@@ -38,6 +38,12 @@ HELP = {
     "history_rows": "the most passages for churn and growth",
     "delay_ms": "added to each request to the remote store",
     "patience": "idle seconds after which an index is finished",
+    "service_rows": "for queries beside other work, and under a memory limit",
+    "peer_rows": "for the comparison with pgvector",
+    "seconds": "of queries beside each kind of other work",
+    "limit_seconds": "under each memory limit",
+    "namespaces": "for the bill",
+    "largest_rows": "of the largest among those namespaces",
 }
 
 
@@ -46,6 +52,7 @@ def parse() -> argparse.Namespace:
     add = parser.add_argument
     add("server", metavar="SERVER", nargs="?", help="the release binary")
     add("folder", metavar="FOLDER", nargs="?", type=Path)
+    add("--postgres", metavar="FOLDER", type=Path, help="the programs of a PostgreSQL with pgvector")
     add("--draw", action="store_true", help=f"measures nothing, and draws from {RAW}")
     add("--keep", metavar="FOLDER", type=Path, help="keeps the stores and each finished part there, or continues")
     add("--into", metavar="FOLDER", type=Path, default=Path(__file__).parents[2], help="a copy of the repository")
@@ -57,14 +64,16 @@ def parse() -> argparse.Namespace:
     # Checked now, since a run reaches what needs them only after minutes.
     missing, packages, files = pages.missing_regions(given.into), ["matplotlib"], [given.into / RAW]
     if not given.draw:
-        if not given.folder:
-            parser.error("expected SERVER and FOLDER, or --draw")
+        if not given.folder or not given.postgres:
+            parser.error("expected SERVER, FOLDER and --postgres, or else --draw")
         if any(size < 1 for name, size in asdict(given.sizes).items() if name != "seed") or given.rows % BLOCK_ROWS:
             parser.error(f"expected sizes of 1 or more, and rows in multiples of {BLOCK_ROWS}")
         if given.queries < given.rounds or given.vector_queries < COLD_STARTS * given.vector_rounds:
             parser.error(f"expected a query for each round, and {COLD_STARTS} vector queries for each of theirs")
-        missing += [name for name in (given.server, *remote.PROGRAMS) if not shutil.which(name)]
-        packages += ["pyarrow", "faiss", *(peer.package for peer in peers.PEERS.values())]
+        missing += [
+            name for name in (given.server, *remote.PROGRAMS, f"{given.postgres}/initdb") if not shutil.which(name)
+        ]
+        packages += ["pyarrow", "faiss", "psycopg", *(peer.package for peer in peers.PEERS.values())]
         files = [given.folder / name for name in (*FILES, "queries.npy", "truth.npy")]
     missing += [name for name in packages if not importlib.util.find_spec(name)]
     missing += [str(path) for path in files if not path.exists()]
@@ -81,7 +90,8 @@ def draw(root: Path) -> None:
 
 
 def report(given: argparse.Namespace, home: Path) -> Iterator[str]:
-    plan = Plan(shutil.which(given.server) or given.server, given.folder.resolve(), home, given.sizes)
+    binary = shutil.which(given.server) or given.server
+    plan = Plan(binary, given.folder.resolve(), home, given.postgres.resolve(), given.sizes)
     journal = Journal(plan.parts)
     yield from schedule.measure(plan, journal)
     # Five digits are more than any of the figures repeats.

@@ -2,23 +2,20 @@
 
 import posixpath
 import re
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection
 from pathlib import Path
 
 from application.bench import Comparison, milliseconds, recall_text
 from application.warm import OUR_WORDS
 
+from . import operation_tables
 from .charts import CHARTS, FOLDER
 from .figures import COLD_STATES, KINDS, Figures, State, reworded
 from .machine import IDLE_SHARE_MAX
+from .markdown import table
 
 REGION = re.compile(r"(?s)(<!-- report: ([a-z-]+) -->\n).*?(<!-- end -->)")
-HEADLINE_KINDS = ("vector", "words", "both")
-
-
-def table(head: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
-    """Without padding, so that a new run changes only the lines whose figures differ."""
-    return "\n".join(f"| {' | '.join(line)} |".replace("|  ", "| ") for line in (head, ["---"] * len(head), *lines))
+HEADLINE_KINDS = {"vector": "CPU of a vector query", "words": "CPU of a full-text query"}
 
 
 def other_recall(equal: bool, recall: float | None) -> str:
@@ -39,8 +36,15 @@ def headline(figures: Figures) -> list[str]:
     for one in figures.warm():
         if one.kind in HEADLINE_KINDS:
             recall = f", at a recall of {recall_text(one.recall)}" if one.recall else ""
-            lines.append([KINDS[one.kind] + recall, f"{milliseconds(one.cpu_seconds)} ms", relative(one)])
-    return [table([f"Query among {figures.sizes.rows:,} rows", "CPU", "Relative to its peer"], lines)]
+            label = f"{HEADLINE_KINDS[one.kind]} among {figures.sizes.rows:,} rows{recall}"
+            lines.append([label, f"{milliseconds(one.cpu_seconds)} ms", relative(one)])
+    if contenders := operation_tables.contenders(figures):
+        own, peer = contenders
+        label = f"p99 of vector queries beside writes, among {figures.sizes.peer_rows:,} rows"
+        label += f", at a recall of {recall_text(own.recall)}"
+        ratio = f"{own.p99_ms / peer.p99_ms:.2f} times {peer.name}{other_recall(False, peer.recall)}"
+        lines.append([label, f"{operation_tables.ms(own.p99_ms)} ms", ratio])
+    return [table(["Warm server", "Elacsym", "Relative to a peer"], lines)]
 
 
 def run(figures: Figures) -> list[str]:
@@ -89,8 +93,11 @@ def first_queries(figures: Figures) -> list[str]:
     lines = []
     for kind, label in KINDS.items():
         if costs := [costs[kind] for costs in cold.values() if kind in costs]:
-            lines.append([label, *(f"{one.reported_round_trips:.1f}; {one.megabytes:.1f}" for one in costs)])
-    caption = f"Round trips and MB in the application, behind {sizes.delay_ms} ms; means of {sizes.starts} starts:"
+            pairs = [(one.reported_round_trips, one.megabytes) for one in costs]
+            lines.append(
+                [label, *(f"{n_trips:.1f} round trips, {n_megabytes:.1f} MB" for n_trips, n_megabytes in pairs)]
+            )
+    caption = f"The application's rows, with a delay of {sizes.delay_ms} ms; means of {sizes.starts} starts:"
     blocks = [caption, table(["query", *(COLD_STATES[state] for state in cold)], lines)]
     if firsts := figures.cold_vectors():
         lines = []
@@ -113,9 +120,14 @@ def loading(figures: Figures) -> list[str]:
 Blocks = Callable[[Figures], list[str]]
 # For each page its regions, each with its text and perhaps a chart.
 PAGES: dict[str, dict[str, tuple[Blocks, str | None]]] = {
-    "README.md": {"headline": (headline, "warm-queries")},
+    "README.md": {"headline": (headline, None)},
     "docs/performance.md": {
         "run": (run, None),
+        "latency": (operation_tables.latencies, None),
+        "other-work": (operation_tables.other_work, None),
+        "pgvector": (operation_tables.pgvector, None),
+        "memory": (operation_tables.memory_limits, None),
+        "bill": (operation_tables.bills, None),
         "application": (application, "warm-queries"),
         "vectors": (vectors, "vector-states"),
         "after-writes": (after_writes, None),

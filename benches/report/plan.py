@@ -9,7 +9,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Sizes:
-    """The defaults fit half an hour of two cores."""
+    """The defaults are those of the manual."""
 
     # Of the application.
     seed: int = 1
@@ -22,10 +22,18 @@ class Sizes:
     vector_queries: int = 1_000
     vector_rounds: int = 3
     # Churn and growth build their index many times, which for the whole set takes as long as all other builds.
-    history_rows: int = 300_000
+    history_rows: int = 1_000_000
     delay_ms: int = 200
     # Idle seconds after which a store's merges and indexes are finished.
     patience: int = 12
+    # Of the queries beside other work.
+    service_rows: int = 200_000
+    peer_rows: int = 50_000
+    seconds: int = 20
+    limit_seconds: int = 300
+    # Of the bill.
+    namespaces: int = 600
+    largest_rows: int = 30_000
 
 
 @dataclass(frozen=True)
@@ -33,6 +41,7 @@ class Plan:
     binary: str
     folder: Path
     home: Path
+    postgres: Path
     sizes: Sizes
 
     @cached_property

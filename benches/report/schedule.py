@@ -5,7 +5,9 @@ import os
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from . import machine
+from service.deployment import STORES
+
+from . import machine, of_operations
 from .background import beside
 from .figures import COLD_STATES
 from .journal import Journal
@@ -40,6 +42,7 @@ def measure(plan: Plan, journal: Journal) -> Iterator[str]:
 
         journal.run("application-warm", application.warm)
         journal.run("application-tail", application.tail)
+        journal.run("latency", partial(of_operations.latencies, application))
         yield "The application has ended."
 
         def beside_faiss(part: Callable[[float], object]) -> Callable[[], object]:
@@ -52,3 +55,15 @@ def measure(plan: Plan, journal: Journal) -> Iterator[str]:
         journal.run("vectors-histories", passages.histories)
         journal.run("vectors-just-loaded", beside_faiss(passages.just_loaded))
         yield "The vectors have ended."
+
+    # For the clients beside the queries, whose idle threads would spin on the server's cores.
+    os.environ["OPENBLAS_NUM_THREADS"] = "1"
+    for store in STORES:
+        journal.run(f"service-{store}", partial(of_operations.beside_other_work, plan, store))
+    # PostgreSQL detaches itself, so the check for idle cores would count its CPU as that of other processes.
+    journal.run("service-postgres", partial(of_operations.beside_postgres, plan), timed=False)
+    journal.run("service-limits", partial(of_operations.under_limits, plan))
+    yield "The queries beside other work have ended."
+
+    journal.run("bill", partial(of_operations.bill, plan))
+    yield "The namespaces have ended."

@@ -69,11 +69,13 @@ def deployment_of(given: argparse.Namespace, home: Path, n_rows: int) -> Deploym
 def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
     if given.states:
         yield f"{given.rows:,} rows of {DIMENSIONS:,} dimensions, seed {given.seed}, store: {given.store}"
-        yield from states.measure(deployment_of(given, home, given.rows), given.states, given.seconds)
+        yield states.describe(states.measure(deployment_of(given, home, given.rows), given.states, given.seconds))
     if given.limits:
-        yield memory.measure(deployment_of(given, home, given.rows), given.limits, given.limit_seconds)
+        deployment = deployment_of(given, home, given.rows)
+        yield memory.describe(memory.measure_limit(deployment, limit, given.limit_seconds) for limit in given.limits)
     if given.postgres:
-        yield peer.measure(deployment_of(given, home, given.peer_rows), given.postgres.resolve(), given.seconds)
+        deployment = deployment_of(given, home, given.peer_rows)
+        yield peer.describe(peer.measure(deployment, given.postgres.resolve(), given.seconds), given.peer_rows)
 
 
 def main() -> None:

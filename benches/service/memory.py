@@ -6,7 +6,7 @@ import json
 import sys
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 
 from vectors.report import table
 from vectors.server import ADMIN, NAMESPACE, Client, Server, encoded
@@ -23,6 +23,24 @@ FIRST_LOADED_ROW = 1_000_000_000
 PAGE_ROWS = 10_000
 HEAD = ["limit MiB", "peak MiB", "rows written", "rows loaded", "pages exported", "exact searches", "retries"]
 HEAD += ["p50 of queries, ms", "p99", "failed", "waits for room", "lost rows"]
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """In the order of `HEAD`."""
+
+    limit_mib: int
+    peak_mib: float
+    written_rows: int
+    loaded_rows: int
+    n_exported_pages: int
+    n_exact_searches: int
+    n_retries: int
+    p50_ms: float
+    p99_ms: float
+    n_failed: int
+    n_waits: int
+    n_lost_rows: int
 
 
 @dataclass(frozen=True)
@@ -73,7 +91,7 @@ def n_lost(server: Server, workload: Workload, numbers: Iterable[int]) -> int:
     return len(missing)
 
 
-def measure_limit(deployment: Deployment, limit_mib: int, seconds: float) -> list[str]:
+def measure_limit(deployment: Deployment, limit_mib: int, seconds: float) -> Outcome:
     deployment = replace(deployment, settings={"memory.limit": f"{limit_mib}MiB", **deployment.settings})
     shape = deployment.workload.shape
     with deployment.serve() as server:
@@ -90,12 +108,23 @@ def measure_limit(deployment: Deployment, limit_mib: int, seconds: float) -> lis
         with Server(deployment.binary, server.url, server.settings) as successor:
             n_lost_rows = n_lost(successor, deployment.workload, written.numbers + loaded.numbers)
             successor.process.kill()
-    n_reads = [sum(len(work.request_seconds) for work in pair) for pair in (reads[:2], reads[2:])]
-    n_failed = sum(not sample.reply.is_success for sample in queries.samples)
-    figures = [limit_mib, peak_mib, written.rows, loaded.rows, *n_reads, sum(work.n_retries for work in works)]
-    figures += [*percentiles_ms(queries.samples, 50, 99), n_failed, n_waits, n_lost_rows]
-    return [f"{figure:,.0f}" for figure in figures]
+    n_pages, n_searches = (sum(len(work.request_seconds) for work in pair) for pair in (reads[:2], reads[2:]))
+    p50, p99 = percentiles_ms(queries.samples, 50, 99)
+    return Outcome(
+        limit_mib=limit_mib,
+        peak_mib=peak_mib,
+        written_rows=written.rows,
+        loaded_rows=loaded.rows,
+        n_exported_pages=n_pages,
+        n_exact_searches=n_searches,
+        n_retries=sum(work.n_retries for work in works),
+        p50_ms=p50,
+        p99_ms=p99,
+        n_failed=sum(not sample.reply.is_success for sample in queries.samples),
+        n_waits=n_waits,
+        n_lost_rows=n_lost_rows,
+    )
 
 
-def measure(deployment: Deployment, limits_mib: Iterable[int], seconds: float) -> str:
-    return table(HEAD, [measure_limit(deployment, limit_mib, seconds) for limit_mib in limits_mib], 0)
+def describe(outcomes: Iterable[Outcome]) -> str:
+    return table(HEAD, [[f"{figure:,.0f}" for figure in astuple(one)] for one in outcomes], 0)

@@ -12,7 +12,7 @@ import sys
 import tempfile
 import uuid
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -150,13 +150,28 @@ def equal_setting(postgres: Postgres, deployment: Deployment, wanted_recall: flo
     return ef_search, recall
 
 
+@dataclass(frozen=True)
+class Contender:
+    name: str
+    note: str
+    recall: float
+    p50_ms: float = 0
+    p99_ms: float = 0
+    rows_per_second: float = 0
+    # A second, from clients at full speed.
+    most_queries: float = 0
+    rows_beside_most_queries: float = 0
+    n_failed: int = 0
+
+
 def contend(
+    contender: Contender,
     deployment: Deployment,
     target: Target,
     connections: Sequence[Connection],
     encode: Callable[[Query], bytes],
     seconds: float,
-) -> list[str]:
+) -> Contender:
     workload = deployment.workload
     count = round(seconds * QUERIES_PER_SECOND)
     queries = itertools.islice(workload.queries("peer", ["vector"]), count + DISTINCT_QUERIES)
@@ -167,26 +182,39 @@ def contend(
         samples = send_at(connections, requests[:count], arrival_times(QUERIES_PER_SECOND, count, workload.shape.seed))
     with beside(workload.shape, steady_writers(target, workload.shape.rows + first_work.rows)) as second_work:
         rate = throughput(connections[:BUSY_CONNECTIONS], further_requests, seconds / 2)
-    figures = [*percentiles_ms(samples, 50, 99), first_work.rows / first_work.seconds]
-    figures += [rate, second_work.rows / second_work.seconds]
-    return [*(f"{figure:,.1f}" for figure in figures), str(sum(not sample.reply.is_success for sample in samples))]
+    p50, p99 = percentiles_ms(samples, 50, 99)
+    return replace(
+        contender,
+        p50_ms=p50,
+        p99_ms=p99,
+        rows_per_second=first_work.rows / first_work.seconds,
+        most_queries=rate,
+        rows_beside_most_queries=second_work.rows / second_work.seconds,
+        n_failed=sum(not sample.reply.is_success for sample in samples),
+    )
 
 
-def measure(deployment: Deployment, programs: Path, seconds: float) -> str:
+def measure(deployment: Deployment, programs: Path, seconds: float) -> list[Contender]:
     with deployment.serve() as server, connected(server, CONNECTIONS) as connections:
-        own_recall = deployment.recall(server)
-        own = contend(deployment, HttpTarget(server.port), connections, Query.body, seconds)
+        own = Contender("Elacsym", "also indexes the texts", deployment.recall(server))
+        own = contend(own, deployment, HttpTarget(server.port), connections, Query.body, seconds)
     with running_postgres(programs) as postgres, contextlib.ExitStack() as stack:
         load(postgres, deployment)
-        ef_search, recall = equal_setting(postgres, deployment, own_recall)
+        ef_search, recall = equal_setting(postgres, deployment, own.recall)
         sessions = [PostgresConnection(postgres, ef_search) for _ in range(CONNECTIONS)]
         for session in sessions:
             stack.callback(session.close)
-        theirs = contend(deployment, postgres, sessions, lambda query: packed(query.vector), seconds)
+        theirs = Contender("pgvector", f"ef_search {ef_search}", recall)
+        theirs = contend(theirs, deployment, postgres, sessions, lambda query: packed(query.vector), seconds)
+    return [own, theirs]
+
+
+def describe(contenders: Sequence[Contender], n_rows: int) -> str:
     head = ["", "recall@10", "p50 ms", "p99 ms", "rows a second", "most queries a second", "rows a second then"]
-    lines = [
-        ["Elacsym", f"{own_recall:.3f}", *own, "also indexes the texts"],
-        ["pgvector", f"{recall:.3f}", *theirs, f"ef_search {ef_search}"],
-    ]
-    legend = f"Vector queries among {deployment.workload.shape.rows:,} rows, beside steady writes."
+    lines = []
+    for one in contenders:
+        figures = [one.p50_ms, one.p99_ms, one.rows_per_second, one.most_queries, one.rows_beside_most_queries]
+        cells = [f"{figure:,.1f}" for figure in figures]
+        lines.append([one.name, f"{one.recall:.3f}", *cells, str(one.n_failed), one.note])
+    legend = f"Vector queries among {n_rows:,} rows, beside steady writes."
     return f"{legend}\n\n{table([*head, 'failed', ''], lines, 1)}"

@@ -5,7 +5,7 @@ import itertools
 import re
 import sys
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from dataclasses import dataclass
 
 import numpy as np
@@ -39,6 +39,29 @@ class Measurement:
     cores: float
     peak_mib: float
     work: Work | None
+
+
+@dataclass(frozen=True)
+class Summary:
+    state: str
+    p50_ms: float
+    p90_ms: float
+    p99_ms: float
+    cores: float
+    n_failed: int
+    # Of the other work; 0 if there is none.
+    rows_per_second: float
+    other_p99_ms: float
+    peak_mib: float
+    waits_of_slowest_ms: dict[str, float]
+
+
+@dataclass(frozen=True)
+class Outcome:
+    recall: float
+    # The first has no other work.
+    states: list[Summary]
+    notes: list[str]
 
 
 def observe(
@@ -82,23 +105,27 @@ def index_builds(server: Server, work: Work) -> str:
     )
 
 
-def line(one: Measurement, settled: Measurement) -> list[str]:
+def summary(one: Measurement) -> Summary:
     p50, p90, p99 = percentiles_ms(one.samples, 50, 90, 99)
-    figures = [p50, p90, p99, p99 / percentiles_ms(settled.samples, 99)[0], one.cores]
     n_failed = sum(not sample.reply.is_success for sample in one.samples)
-    waits = ", ".join(f"{name} {mean:.0f}" for name, mean in waits_of_slowest(one.samples).items())
-    other = ["", ""]
-    if one.work:
-        rate = f"{one.work.rows / one.work.seconds:,.0f}" if one.work.rows else ""
-        other = [rate, f"{1e3 * np.percentile(one.work.request_seconds, 99):,.0f}"]
-    return [one.state, *(f"{figure:,.1f}" for figure in figures), str(n_failed), *other, f"{one.peak_mib:,.0f}", waits]
+    rate = one.work.rows / one.work.seconds if one.work else 0
+    other_p99 = 1e3 * float(np.percentile(one.work.request_seconds, 99)) if one.work else 0
+    waits = dict(waits_of_slowest(one.samples))
+    return Summary(one.state, p50, p90, p99, one.cores, n_failed, rate, other_p99, one.peak_mib, waits)
 
 
-def measure(deployment: Deployment, states: Collection[str], seconds: float) -> Iterator[str]:
+def line(one: Summary, settled: Summary) -> list[str]:
+    figures = [one.p50_ms, one.p90_ms, one.p99_ms, one.p99_ms / settled.p99_ms, one.cores]
+    others = [f"{figure:,.0f}" if figure else "" for figure in (one.rows_per_second, one.other_p99_ms, one.peak_mib)]
+    waits = ", ".join(f"{name} {mean:.0f}" for name, mean in one.waits_of_slowest_ms.items())
+    return [one.state, *(f"{figure:,.1f}" for figure in figures), str(one.n_failed), *others, waits]
+
+
+def measure(deployment: Deployment, states: Collection[str], seconds: float) -> Outcome:
     shape = deployment.workload.shape
     notes = []
     with deployment.serve() as server:
-        notes.append(f"Recall@10 is {deployment.recall(server):.3f} before the writes.")
+        recall = deployment.recall(server)
         measurements = [observe(deployment, server, "nothing", seconds, None)]
         for kind in ("exact", "export"):
             if kind in states:
@@ -120,7 +147,12 @@ def measure(deployment: Deployment, states: Collection[str], seconds: float) -> 
         with deployment.serve() as server, beside(shape, Writers(HttpTarget(server.port), shape.rows)) as work:
             time.sleep(seconds)
         notes.append(f"Without queries, the writers reach {work.rows / work.seconds:,.0f} rows a second.")
+    return Outcome(recall, [summary(one) for one in measurements], notes)
+
+
+def describe(outcome: Outcome) -> str:
     head = ["queries beside", "p50 ms", "p90 ms", "p99 ms", "ratio of p99", "cores", "failed"]
     head += ["its rows a second", "its p99 ms", "peak MiB", "the slowest hundredth, mean ms"]
-    yield table(head, [line(one, measurements[0]) for one in measurements], 1)
-    yield "\n".join(notes)
+    lines = [line(one, outcome.states[0]) for one in outcome.states]
+    notes = "\n".join([f"Recall@10 is {outcome.recall:.3f} before the writes.", *outcome.notes])
+    return f"{table(head, lines, 1)}\n\n{notes}"

@@ -5,7 +5,7 @@ It needs Linux, numpy, and `minio` and `mc` on PATH.
 
 | module | job |
 | --- | --- |
-| `traffic`, `new_server`, `crowd` | each measures some states and returns their tables |
+| `traffic`, `new_server`, `latency`, `crowd` | each measures some states, and lays out their tables |
 | `goals` | the figures to reach |
 | `bucket` | starts servers on MinIO, and sends them requests |
 | `bill` | prices what the proxy has counted |

@@ -17,13 +17,12 @@ from application.store import Store
 from vectors import remote
 from vectors.arguments import names, pair
 
-from . import crowd, new_server, traffic
+from . import crowd, latency, new_server, traffic
 from .bucket import bucket_of
-from .workload import Tenants
+from .workload import TEXT_BYTES, Tenants
 
-STATES = ("queries", "writes", "first-query", "bytes", "large", "crowd")
+STATES = ("queries", "writes", "first-query", "bytes", "large", "latency", "crowd")
 DISK_CACHES = ("configured", "default", "none")
-TEXT_BYTES = 850
 
 
 def parse() -> argparse.Namespace:
@@ -50,13 +49,16 @@ def parse() -> argparse.Namespace:
     return given
 
 
-def large_section(given: argparse.Namespace, home: Path) -> str:
+def large_sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
     rows = Rows(Shape(given.folder, given.seed, 5 * PASSAGE_BYTES, "uuid"))
     workload = Workload(rows, given.large_rows)
     store = Store(given.server, home / rows.shape.name(given.large_rows) / "elacsym-uuid-ids", dict(given.set))
     kept(store.folder, partial(store.load, workload))
     with bucket_of(given.server, store.settings, str(store.folder)) as bucket:
-        return new_server.measure_first_searches(bucket, workload)
+        if "large" in given.states:
+            yield new_server.measure_first_searches(bucket, workload)
+        if "latency" in given.states:
+            yield latency.describe(latency.measure(bucket, workload))
 
 
 def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
@@ -66,19 +68,21 @@ def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:
     new_bucket = partial(bucket_of, given.server, dict(given.set))
     if states & {"queries", "writes"}:
         with new_bucket() as bucket:
-            yield traffic.load(bucket, tenants)
+            yield traffic.describe_load(tenants, traffic.load(bucket, tenants))
             if "queries" in states:
-                yield traffic.measure_queries(bucket, tenants, given.disk_caches)
+                yield traffic.describe(
+                    traffic.QUERIES_LEGEND, traffic.measure_queries(bucket, tenants, given.disk_caches)
+                )
             if "writes" in states:
-                yield traffic.measure_writes(bucket, tenants)
+                yield traffic.describe(traffic.WRITES_LEGEND, traffic.measure_writes(bucket, tenants))
     if "first-query" in states:
         with new_bucket() as bucket:
-            yield new_server.measure_first_query(bucket, tenants)
+            yield new_server.describe_first_query(new_server.measure_first_query(bucket, tenants))
     if "bytes" in states:
         with new_bucket() as bucket:
             yield new_server.measure_bytes(bucket, tenants)
-    if "large" in states:
-        yield large_section(given, home)
+    if states & {"large", "latency"}:
+        yield from large_sections(given, home)
     if "crowd" in states:
         with new_bucket() as bucket:
             yield crowd.measure(bucket, tenants, given.crowd)

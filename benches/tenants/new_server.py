@@ -2,6 +2,7 @@
 
 import itertools
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 import numpy as np
 from application import goals as targets
@@ -29,6 +30,13 @@ TEXT_KINDS = ("both", "vector", "words", "search-box")
 QUIET = {**NO_POLLING, "background.find": "false"}
 
 
+@dataclass(frozen=True)
+class QueryCost:
+    bill: bill.Bill
+    p50_ms: float
+    p99_ms: float
+
+
 def waits_ms(waits: Sequence[float]) -> list[str]:
     return [f"{1e3 * wait:,.0f}" for wait in np.percentile(waits, (50, 99))]
 
@@ -40,21 +48,30 @@ def fill(bucket: Bucket, writes: dict[str, list[Request]]) -> None:
         bucket.wait_until_quiet()
 
 
-def measure_first_query(bucket: Bucket, tenants: Tenants) -> str:
+def measure_first_query(bucket: Bucket, tenants: Tenants) -> list[QueryCost]:
+    """Returns the cost of the first query of a namespace, and that of the second."""
     names = [f"first-{number}" for number in range(FIRST_QUERY_NAMESPACES)]
     fill(bucket, {name: [tenants.write(name, FIRST_QUERY_ROWS)] for name in names})
     proxy = bucket.remote.proxy
-    lines = []
+    costs = []
     with bucket.serve(QUIET) as server:
-        for label, target in (("first", goals.FIRST_QUERY), ("second", None)):
+        for _ in range(2):
             proxy.reset()
             waits = send_each(server, [search(name, tenants.query()) for name in names])
             bucket.wait_until_quiet()
-            each = bill.bill_of(proxy.exchanges, len(names))
-            lines.append([label, *each.cells(), *waits_ms(waits), *targets.cells(target, [each.requests, each.lists])])
+            p50, p99 = (1e3 * np.percentile(waits, (50, 99))).tolist()
+            costs.append(QueryCost(bill.bill_of(proxy.exchanges, len(names)), p50, p99))
+    return costs
+
+
+def describe_first_query(costs: Sequence[QueryCost]) -> str:
+    lines = []
+    for (label, target), one in zip((("first", goals.FIRST_QUERY), ("second", None)), costs, strict=True):
+        verdict = targets.cells(target, [one.bill.requests, one.bill.lists])
+        lines.append([label, *one.bill.cells(), f"{one.p50_ms:,.0f}", f"{one.p99_ms:,.0f}", *verdict])
     legend = (
         f"A new server's hybrid queries among {FIRST_QUERY_ROWS:,} rows, on {DELAYS};\n"
-        f"means of {len(names)} namespaces. The bounds are requests and LISTs."
+        f"means of {FIRST_QUERY_NAMESPACES} namespaces. The bounds are requests and LISTs."
     )
     return f"{legend}\n\n{table(['query', *bill.HEAD, 'p50 ms', 'p99 ms', *targets.HEAD], lines, 1)}"
 

@@ -5,9 +5,9 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 
 from application import goals as targets
-from application.goals import Target
 from service.arrivals import arrival_times, percentiles_ms
 from vectors.report import table
 from vectors.server import Server
@@ -34,6 +34,7 @@ SETTINGS = {
     "gc.interval": "15s",
     "background.idle": f"{IDLE_SECONDS}s",
 }
+WRITES = "writes"
 HEAD = ["", "minute", *bill.HEAD, "CPU ms", "p50 ms", "p99 ms", *targets.HEAD]
 QUERIES_LEGEND = f"""\
 {QUERY_RATE} strong hybrid queries a second on a new server with {SETTINGS["cache.memory"]} of memory cache,
@@ -45,7 +46,21 @@ $7. The waits are those of the queries. Unless `flush.age` is set, the tails sta
 those of {FLUSH_PAYS_WRITES} writes are flushed, as a server does each hour."""
 
 
-def load(bucket: Bucket, tenants: Tenants) -> str:
+@dataclass(frozen=True)
+class Minute:
+    """The bill and the CPU of one operation, and the waits of the queries."""
+
+    # The kind of disk cache, or `WRITES`.
+    label: str
+    minute: int
+    bill: bill.Bill
+    cpu_ms: float
+    p50_ms: float
+    p99_ms: float
+
+
+def load(bucket: Bucket, tenants: Tenants) -> bill.Bill:
+    """Returns the bill for one namespace."""
     writes = (
         tenants.write(name, min(LOAD_BATCH_ROWS, n_rows - start))
         for name, n_rows in tenants.sizes.items()
@@ -57,53 +72,62 @@ def load(bucket: Bucket, tenants: Tenants) -> str:
         send_all(server, writes, n_connections=2)
         send_all(server, map(flush, tenants.sizes), n_connections=2)
         bucket.wait_until_quiet()
-        each = bill.bill_of(proxy.exchanges, len(tenants.sizes))
+        return bill.bill_of(proxy.exchanges, len(tenants.sizes))
+
+
+def describe_load(tenants: Tenants, each: bill.Bill) -> str:
     heading = f"{len(tenants.sizes):,} namespaces with {sum(tenants.sizes.values()):,} rows"
     return f"{heading}\n\n{table(['', *bill.HEAD, ''], [['a namespace, loaded and flushed', *each.cells(), '']], 1)}"
 
 
 def run_minute(
-    bucket: Bucket, server: Server, requests: list[Request], n_operations: int, seed: int
-) -> tuple[bill.Bill, list[str]]:
-    """Spreads the requests over a minute. Returns the bill and the CPU of an operation, and the queries' waits."""
+    bucket: Bucket, server: Server, name: tuple[str, int], requests: list[Request], n_operations: int, seed: int
+) -> Minute:
+    """Spreads the requests over a minute."""
     times = arrival_times(len(requests) / MINUTE_SECONDS, len(requests), seed)
     n_earlier = len(bucket.remote.proxy.exchanges)
     earlier_cpu_seconds = server.cpu_seconds()
     samples = send(server, requests, times, CONNECTIONS)
     cpu_ms = 1e3 * (server.cpu_seconds() - earlier_cpu_seconds) / n_operations
-    waits_ms = percentiles_ms([sample for sample in samples if b'"rows":[' in sample.reply.body], 50, 99)
+    p50, p99 = percentiles_ms([sample for sample in samples if b'"rows":[' in sample.reply.body], 50, 99)
     each = bill.bill_of(bucket.remote.proxy.exchanges[n_earlier:], n_operations)
-    return each, [f"{figure:,.1f}" for figure in (cpu_ms, *waits_ms)]
+    minute = Minute(*name, each, cpu_ms, p50, p99)
+    print(*line(minute), sep=" | ", file=sys.stderr)
+    return minute
 
 
-def line(label: str, minute: int, each: bill.Bill, figures: list[str], target: Target | None) -> list[str]:
-    verdict = targets.cells(target if minute == MINUTES else None, [each.dollars])
-    cells = [label, str(minute), *each.cells(), *figures, *verdict]
-    print(*cells, sep=" | ", file=sys.stderr)
-    return cells
+def line(one: Minute) -> list[str]:
+    target = goals.WRITES if one.label == WRITES else goals.QUERIES.get(one.label)
+    verdict = targets.cells(target if one.minute == MINUTES else None, [one.bill.dollars])
+    figures = [f"{figure:,.1f}" for figure in (one.cpu_ms, one.p50_ms, one.p99_ms)]
+    label = "a write and five queries" if one.label == WRITES else f"disk cache: {one.label}"
+    return [label, str(one.minute), *one.bill.cells(), *figures, *verdict]
+
+
+def describe(legend: str, minutes: list[Minute]) -> str:
+    return f"{legend}\n\n{table(HEAD, [line(one) for one in minutes], 1)}"
 
 
 def queries_of_a_minute(tenants: Tenants) -> list[Request]:
     return [search(tenants.draw_name(), tenants.query()) for _ in range(QUERY_RATE * MINUTE_SECONDS)]
 
 
-def query_lines(bucket: Bucket, tenants: Tenants, disk_cache: str, settings: Mapping[str, str]) -> Iterator[list[str]]:
+def query_minutes(bucket: Bucket, tenants: Tenants, disk_cache: str, settings: Mapping[str, str]) -> Iterator[Minute]:
     with bucket.serve({**SETTINGS, **settings}) as server:
         for minute in range(1, MINUTES + 1):
             requests = queries_of_a_minute(tenants)
-            each, figures = run_minute(bucket, server, requests, len(requests), tenants.draw.getrandbits(32))
-            yield line(f"disk cache: {disk_cache}", minute, each, figures, goals.QUERIES.get(disk_cache))
+            seed = tenants.draw.getrandbits(32)
+            yield run_minute(bucket, server, (disk_cache, minute), requests, len(requests), seed)
 
 
-def measure_queries(bucket: Bucket, tenants: Tenants, disk_caches: list[str]) -> str:
+def measure_queries(bucket: Bucket, tenants: Tenants, disk_caches: list[str]) -> list[Minute]:
     with tempfile.TemporaryDirectory() as folder:
         settings = {
             "configured": {"cache.disk_path": folder, "cache.disk_size": "4GiB"},
             "default": {},
             "none": {"cache.disk_size": "0B"},
         }
-        lines = [cells for name in disk_caches for cells in query_lines(bucket, tenants, name, settings[name])]
-    return f"{QUERIES_LEGEND}\n\n{table(HEAD, lines, 1)}"
+        return [one for name in disk_caches for one in query_minutes(bucket, tenants, name, settings[name])]
 
 
 def start_tails(bucket: Bucket, server: Server, tenants: Tenants) -> collections.Counter[str]:
@@ -119,9 +143,9 @@ def start_tails(bucket: Bucket, server: Server, tenants: Tenants) -> collections
     return n_writes
 
 
-def measure_writes(bucket: Bucket, tenants: Tenants) -> str:
+def measure_writes(bucket: Bucket, tenants: Tenants) -> list[Minute]:
     flushes_by_age = "flush.age" in bucket.settings
-    lines = []
+    minutes = []
     with bucket.serve(SETTINGS) as server:
         n_writes: collections.Counter[str] = collections.Counter()
         if not flushes_by_age:
@@ -136,6 +160,6 @@ def measure_writes(bucket: Bucket, tenants: Tenants) -> str:
             if not flushes_by_age:
                 n_writes.update(names)
             tenants.draw.shuffle(requests)
-            each, figures = run_minute(bucket, server, requests, len(names), tenants.draw.getrandbits(32))
-            lines.append(line("a write and five queries", minute, each, figures, goals.WRITES))
-    return f"{WRITES_LEGEND}\n\n{table(HEAD, lines, 1)}"
+            seed = tenants.draw.getrandbits(32)
+            minutes.append(run_minute(bucket, server, (WRITES, minute), requests, len(names), seed))
+    return minutes

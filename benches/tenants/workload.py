@@ -12,6 +12,7 @@ from vectors.loading import Batch
 
 ZIPF_EXPONENT = 0.9
 WRITE_ROWS = 5
+TEXT_BYTES = 850
 COLUMNS = ("id", "vector", "text", "tenant")
 
 
