@@ -157,7 +157,8 @@ async fn first_search_in_a_vector_index_fetches_no_index_file_of_a_small_segment
 async fn first_query_after_a_kill_is_answered_before_any_file_is_fetched_whole() {
     let (bucket, _) = filled_bucket(4_000).await;
     let writer = Server::new(&bucket, 2, None);
-    let rank_by = json!(["text", "BM25", words(1_000_000, 40)]);
+    // The candidates are scattered, so one query pays for the whole file of documents.
+    let rank_by = json!(["vector", "ANN", vector(1_000_000)]);
     let body = json!({"rank_by": rank_by, "limit": 10, "include_attributes": ["text"]});
     // With a long log, the speculative run ends before the log is read, and is then discarded.
     for id in 4_000..4_040 {
