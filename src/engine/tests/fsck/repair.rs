@@ -179,9 +179,9 @@ async fn repair_rewrites_corrupt_hints_and_removes_stale_quarantine_markers() {
 async fn unrepairable_objects_are_reported_and_left_unchanged() {
     for (first, part) in [
         (".parquet", "backup"),
-        ("/wal/", "backup"),
+        ("/wal/", "copy of the bucket"),
         (".idx", "parquet"),
-        ("/genesis", "backup"),
+        ("/genesis", "copy of the bucket"),
     ] {
         let (bucket, _) = flushed().await;
         let object = keys(&bucket, first).await.pop().expect("one");

@@ -137,12 +137,13 @@ async fn file_of_leaves_is_fetched_whole_only_if_all_leaves_of_its_tree_are_smal
         let state = state(&writer).await;
         let index = state.vector_indexes()[0];
         assert_eq!(index.leaves.len() as u64, n_partitions);
-        for (small_file_bytes, is_whole) in
-            [(index.leaf_bytes(), true), (index.leaf_bytes() - 1, false)]
+        // A file is small if its bytes cost at most two requests.
+        let least_price_bytes = index.leaf_bytes().div_ceil(2);
+        for (request_price_bytes, is_whole) in
+            [(least_price_bytes, true), (least_price_bytes - 1, false)]
         {
             let options = EngineOptions {
-                // A small file takes at most an eighth of the cache.
-                cache_bytes: 8 * small_file_bytes,
+                request_price_bytes,
                 ..manual()
             };
             let remote = DatedBucket::new(Arc::clone(&bucket), StoreKind::Http, 1_700_000_000_000);
