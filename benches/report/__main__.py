@@ -1,6 +1,6 @@
 """Measures the figures of docs/performance.md in one run, and writes its tables and charts, and those of the README.
 
-FOLDER is the set `passages-256` of docs/testing.md. At the default sizes, a run needs about two hours of two idle
+FOLDER is the set `passages-256` of docs/testing.md. At the default sizes, a run needs more than an hour of two idle
 cores, 16 GiB of memory and 25 GB of disk. Progress goes to standard error.
 """
 

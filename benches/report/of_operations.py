@@ -1,10 +1,9 @@
 """The parts that `benches/service/` and `benches/tenants/` measure: latency, other work, memory and the bill."""
 
-from application.kept import kept
 from application.rows import Rows, Shape
 from service import memory, peer, states
 from service import workload as service_workload
-from service.deployment import Deployment
+from service.deployment import Deployment, loaded_deployment
 from tenants import latency, new_server, traffic
 from tenants.bucket import bucket_of
 from tenants.workload import TEXT_BYTES, Tenants
@@ -24,11 +23,8 @@ def latencies(application: Application) -> latency.Latencies:
 
 
 def deployment(plan: Plan, store: str, n_rows: int) -> Deployment:
-    folder = plan.own / f"service-{plan.folder.name}-{n_rows}-rows-seed-{plan.sizes.seed}"
-    workload = service_workload.Workload(service_workload.Shape(plan.folder, plan.sizes.seed, n_rows))
-    loaded = Deployment(plan.binary, folder, store, {}, workload)
-    kept(folder, loaded.load)
-    return loaded
+    shape = service_workload.Shape(plan.folder, plan.sizes.seed, n_rows)
+    return loaded_deployment(plan.binary, plan.own, shape, store, {})
 
 
 def beside_other_work(plan: Plan, store: str) -> states.Outcome:

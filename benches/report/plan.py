@@ -9,8 +9,6 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Sizes:
-    """The defaults are those of the manual."""
-
     # Of the application.
     seed: int = 1
     rows: int = 600_000

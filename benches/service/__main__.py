@@ -12,15 +12,14 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from application.kept import kept
 from application.rows import FILES
 from application.running import print_sections
 from vectors import remote
 from vectors.arguments import names, pair
 
 from . import memory, peer, states
-from .deployment import STORES, Deployment
-from .workload import BATCH_ROWS, DIMENSIONS, Shape, Workload
+from .deployment import STORES, Deployment, loaded_deployment
+from .workload import BATCH_ROWS, DIMENSIONS, Shape
 
 
 def parse() -> argparse.Namespace:
@@ -59,11 +58,8 @@ def parse() -> argparse.Namespace:
 
 
 def deployment_of(given: argparse.Namespace, home: Path, n_rows: int) -> Deployment:
-    folder = home / f"service-{given.folder.resolve().name}-{n_rows}-rows-seed-{given.seed}"
-    workload = Workload(Shape(given.folder, given.seed, n_rows))
-    deployment = Deployment(given.server, folder, given.store, dict(given.set), workload)
-    kept(folder, deployment.load)
-    return deployment
+    shape = Shape(given.folder, given.seed, n_rows)
+    return loaded_deployment(given.server, home, shape, given.store, dict(given.set))
 
 
 def sections(given: argparse.Namespace, home: Path) -> Iterator[str]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from application.asking import is_cached
+from application.kept import kept
 from vectors.datasets import K
 from vectors.processes import Build, folder_bytes, wait_idle, wait_until
 from vectors.remote import minio_copy, settings_for
@@ -19,7 +20,7 @@ from vectors.server import ADMIN, NAMESPACE, Server
 
 from .arrivals import Connection, HttpConnection, throughput
 from .neighbours import HttpTarget
-from .workload import Query, Workload
+from .workload import Query, Shape, Workload
 
 STORES = ("directory", "minio")
 # So that the kept store has only its live files.
@@ -90,6 +91,14 @@ class Deployment:
         wait_idle(server.process, server.claimed)
         # The warm-up has filled the disk cache. The kernel would write those pages during the first state.
         os.sync()
+
+
+def loaded_deployment(binary: str, home: Path, shape: Shape, store: str, settings: Mapping[str, str]) -> Deployment:
+    """Loads the rows into a folder below `home`, unless an earlier run has left them there."""
+    folder = home / f"service-{shape.folder.resolve().name}-{shape.rows}-rows-seed-{shape.seed}"
+    deployment = Deployment(binary, folder, store, settings, Workload(shape))
+    kept(folder, deployment.load)
+    return deployment
 
 
 @contextlib.contextmanager

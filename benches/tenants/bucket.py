@@ -66,6 +66,11 @@ def send(server: Server, requests: Sequence[Request], times: Sequence[float], n_
     return samples
 
 
+def is_query(sample: Sample) -> bool:
+    """Tells the reply to a query from the reply to a write."""
+    return b'"rows":[' in sample.reply.body
+
+
 def send_all(server: Server, requests: Iterable[Request], n_connections: int = 8) -> None:
     """Sends requests as fast as they are answered."""
     unsent = iter(requests)

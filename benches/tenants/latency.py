@@ -14,7 +14,7 @@ from vectors.report import table
 from vectors.server import NAMESPACE, Server
 
 from . import bill
-from .bucket import DELAYS, Bucket, send
+from .bucket import DELAYS, Bucket, is_query, send
 from .new_server import QUIET
 from .workload import Request
 
@@ -82,10 +82,6 @@ def interleaved(searches: Sequence[Request], upserts: Iterator[Request]) -> Iter
         if number % (QUERY_RATE // WRITE_RATE) == 0:
             yield next(upserts)
         yield search
-
-
-def is_query(sample: Sample) -> bool:
-    return b'"rows":[' in sample.reply.body
 
 
 def measure(bucket: Bucket, workload: Workload) -> Latencies:

@@ -14,7 +14,7 @@ from vectors.server import Server
 from vectors.states import NO_POLLING
 
 from . import bill, goals
-from .bucket import DELAYS, Bucket, send, send_all
+from .bucket import DELAYS, Bucket, is_query, send, send_all
 from .workload import WRITE_ROWS, Request, Tenants, flush, search
 
 MINUTE_SECONDS = 60
@@ -81,7 +81,7 @@ def describe_load(tenants: Tenants, each: bill.Bill) -> str:
 
 
 def run_minute(
-    bucket: Bucket, server: Server, name: tuple[str, int], requests: list[Request], n_operations: int, seed: int
+    bucket: Bucket, server: Server, label: str, number: int, requests: list[Request], n_operations: int, seed: int
 ) -> Minute:
     """Spreads the requests over a minute."""
     times = arrival_times(len(requests) / MINUTE_SECONDS, len(requests), seed)
@@ -89,9 +89,9 @@ def run_minute(
     earlier_cpu_seconds = server.cpu_seconds()
     samples = send(server, requests, times, CONNECTIONS)
     cpu_ms = 1e3 * (server.cpu_seconds() - earlier_cpu_seconds) / n_operations
-    p50, p99 = percentiles_ms([sample for sample in samples if b'"rows":[' in sample.reply.body], 50, 99)
+    p50, p99 = percentiles_ms(list(filter(is_query, samples)), 50, 99)
     each = bill.bill_of(bucket.remote.proxy.exchanges[n_earlier:], n_operations)
-    minute = Minute(*name, each, cpu_ms, p50, p99)
+    minute = Minute(label, number, each, cpu_ms, p50, p99)
     print(*line(minute), sep=" | ", file=sys.stderr)
     return minute
 
@@ -117,7 +117,7 @@ def query_minutes(bucket: Bucket, tenants: Tenants, disk_cache: str, settings: M
         for minute in range(1, MINUTES + 1):
             requests = queries_of_a_minute(tenants)
             seed = tenants.draw.getrandbits(32)
-            yield run_minute(bucket, server, (disk_cache, minute), requests, len(requests), seed)
+            yield run_minute(bucket, server, disk_cache, minute, requests, len(requests), seed)
 
 
 def measure_queries(bucket: Bucket, tenants: Tenants, disk_caches: list[str]) -> list[Minute]:
@@ -161,5 +161,5 @@ def measure_writes(bucket: Bucket, tenants: Tenants) -> list[Minute]:
                 n_writes.update(names)
             tenants.draw.shuffle(requests)
             seed = tenants.draw.getrandbits(32)
-            minutes.append(run_minute(bucket, server, (WRITES, minute), requests, len(names), seed))
+            minutes.append(run_minute(bucket, server, WRITES, minute, requests, len(names), seed))
     return minutes
