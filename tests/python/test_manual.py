@@ -22,7 +22,7 @@ OTHER_PAGES = {
         "a reference, whose blocks are separate forms for a reader's own server, folder or clone",
     ),
 }
-# After its first example, each has separate forms for an operator's own store or cluster.
+# Only the first example of these pages runs. Their later blocks need an operator's own store or cluster.
 OPERATE_SECTION = (ROOT / "docs/SUMMARY.md").read_text().partition("# Operate\n")[2].partition("\n# ")[0]
 OPERATE_PAGES = re.findall(r"\]\((.*)\.md\)", OPERATE_SECTION)
 GUIDES = {"getting-started", "models", "python", "frameworks", "applications", "quick-reference"}

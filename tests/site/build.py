@@ -2,7 +2,7 @@
 
 The site keeps the layout of the repository, so a relative link means the same in both. It has the pages that
 `docs/SUMMARY.md` lists, where a folder stands for all its pages, and every file that a page links to. For language
-models, each page is also there as Markdown, and `llms.txt` lists those.
+models, each page is also there as Markdown, and `llms.txt` lists the Markdown files.
 """
 
 import posixpath
