@@ -30,8 +30,10 @@ impl State {
                 next_position.0, next_position.1, header.seq, header.slot
             )));
         }
-        chain::check(self.slot_hash, header)?;
+        let link = chain::link_of(header, entry);
+        chain::check(self.slot_hash, header.seq, link)?;
         let state_before = self.clone_for_check();
+        self.slot_hash = link.and_then(|link| link.hash);
         self.advance_position(header, entry.counted_bytes(header));
         let outcome = self.apply_entry(header, entry);
         self.remember_batch(header.seq, entry);
@@ -67,7 +69,6 @@ impl State {
         }
         self.seq = header.seq;
         self.written_at = header.written_at;
-        self.slot_hash = header.link.and_then(|link| link.hash);
     }
 
     fn apply_entry(&mut self, header: &SlotHeader, entry: &Entry) -> ApplyOutcome {

@@ -5,7 +5,8 @@ use super::*;
 use crate::error::Code;
 use crate::format::path;
 use crate::lsm::Rotation;
-use crate::types::limits;
+use crate::types::document::AttributeSpec;
+use crate::types::{AttributeType, FullTextChange, ScalarType, Tokenizer, limits};
 
 /// Documents 1 to 5, one per slot. The first two are flushed.
 async fn five(engine: &Engine) {
@@ -89,6 +90,45 @@ async fn accept_loss_restores_service_without_the_corrupt_slots_documents() {
                 .await
                 .expect("it is whole");
             assert!(nothing.is_empty());
+        }
+    }
+}
+
+#[tokio::test]
+async fn damaged_slot_is_replaced_when_the_schema_needs_a_high_format_level() {
+    for place in PLACES.map(Some).into_iter().chain([None]) {
+        for deletes in [false, true] {
+            let bucket = memory();
+            let engine = engine_on(Arc::clone(&bucket), 1);
+            let text_spec = AttributeSpec {
+                full_text: Some(Some(FullTextChange {
+                    tokenizer: Some(Tokenizer::MultilingualV2),
+                    ..FullTextChange::default()
+                })),
+                ..AttributeSpec::plain(AttributeType::Scalar(ScalarType::String))
+            };
+            let mut batch = upsert([(1, 10)]);
+            let schema = batch.schema.get_or_insert_default();
+            schema.attributes.insert("text".to_owned(), text_spec);
+            write(&engine, batch).await;
+            five(&engine).await;
+            let key = slots(&bucket).await.swap_remove(1);
+            match place {
+                Some(place) => damage(&bucket, &key, place).await,
+                None => spoil(&bucket, &key, true).await,
+            }
+            let other = engine_on(Arc::clone(&bucket), 2);
+            if deletes {
+                other.delete(&name()).await.expect("deleted");
+                continue;
+            }
+            let lost = other.admin().accept_loss(&name()).await;
+            assert_eq!(lost.expect("replaced"), [key]);
+            write(&other, upsert([(9, 90)])).await;
+            assert_eq!(
+                rows(&engine_on(Arc::clone(&bucket), 3)).await,
+                [(1, 10), (2, 20), (3, 30), (5, 50), (9, 90)]
+            );
         }
     }
 }

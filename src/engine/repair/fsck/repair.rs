@@ -278,7 +278,13 @@ impl Repairer<'_> {
     async fn conclude(&mut self, finding: &Finding, report: &mut CheckReport) {
         match finding {
             Finding::Damaged { object, .. } | Finding::Missing { object, .. } => {
-                self.report_unrepaired(object, remedy(path::kind_of(object)));
+                let reason = match path::kind_of(object) {
+                    KeyKind::Slot if self.accept_loss => {
+                        "the current documents do not depend on this log entry, only history does; the entry is deleted when the log is truncated"
+                    }
+                    kind => remedy(kind),
+                };
+                self.report_unrepaired(object, reason);
             }
             Finding::Quarantined {
                 now: QuarantineStatus::Damaged,
