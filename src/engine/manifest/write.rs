@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::record::{self, Hint};
 use crate::format::{manifest as codec, path};
 use crate::lsm::State;
@@ -18,7 +18,7 @@ use crate::types::{NamespaceId, NamespaceName};
 pub enum WriteStatus {
     /// The manifest exists with the expected content.
     Done,
-    /// The manifest exists with different content: two nodes disagree about the same state.
+    /// The manifest is intact but has different content: two nodes disagree about the same state.
     Diverged,
 }
 
@@ -39,7 +39,7 @@ pub async fn write(
     Ok(status)
 }
 
-/// Writes only the manifest of `state`. Errors: as [`write()`].
+/// Writes only the manifest of `state`, and replaces a corrupt one. Errors: as [`write()`].
 pub async fn create(bucket: &dyn Bucket, id: NamespaceId, state: &State) -> Result<WriteStatus> {
     let bytes = Bytes::from(codec::encode(state));
     let key = path::manifest(id, state.seq);
@@ -47,15 +47,22 @@ pub async fn create(bucket: &dyn Bucket, id: NamespaceId, state: &State) -> Resu
     if create_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint c1"));
     }
-    let create_outcome = create_once(bucket, &key, bytes).await?;
+    let create_outcome = create_once(bucket, &key, bytes.clone()).await?;
     if create_failpoint.after().await.is_some() {
         return Err(Error::outcome_unknown("failpoint c1"));
     }
-    if let Ownership::Other(_) = create_outcome {
-        tracing::error!(object_key = %key, "stored manifest diverges from the local state");
-        return Ok(WriteStatus::Diverged);
+    let Ownership::Other(stored_bytes) = create_outcome else {
+        return Ok(WriteStatus::Done);
+    };
+    let stored = record::decode::<State>(&key, &stored_bytes);
+    if stored.is_err_and(|error| error.kind() == ErrorKind::Corrupted) {
+        // Every node derives the same bytes from the log, so the object gets back its original content.
+        bucket.put(&key, bytes).await?;
+        tracing::warn!(object_key = %key, "replaced corrupt manifest");
+        return Ok(WriteStatus::Done);
     }
-    Ok(WriteStatus::Done)
+    tracing::error!(object_key = %key, "stored manifest diverges from the local state");
+    Ok(WriteStatus::Diverged)
 }
 
 /// Writes the advisory copies of a manifest. Errors: `Unavailable`.

@@ -239,3 +239,31 @@ async fn repair_restores_name_records_byte_for_byte() {
         }
     }
 }
+
+#[tokio::test]
+async fn snapshot_replaces_a_corrupt_manifest_but_reports_one_of_another_state() {
+    for is_corrupt in [true, false] {
+        let (bucket, _) = flushed().await;
+        let engine = Engine::new(flushed_world(&bucket), EngineOptions::default());
+        engine.flush(&name()).await.expect("a flush");
+        engine.finish().await;
+        let before = objects(&bucket).await;
+        // The newest manifest is listed first.
+        let manifests = keys(&bucket, "/manifest/").await;
+        let engine = Engine::new(flushed_world(&bucket), EngineOptions::default());
+        engine.query_one(&name(), all(false)).await.expect("rows");
+        if is_corrupt {
+            damage(&bucket, &manifests[0]).await;
+        } else {
+            let older = before[&manifests[1]].clone();
+            bucket.put(&manifests[0], older).await.expect("a put");
+        }
+        let snapshot = engine.history().create_snapshot(&name(), "s").await;
+        assert_eq!(snapshot.is_ok(), is_corrupt, "{snapshot:?}");
+        let n_alarms = engine.health().await.divergence_alarms;
+        assert_eq!(n_alarms, u64::from(!is_corrupt));
+        let is_restored = objects(&bucket).await[&manifests[0]] == before[&manifests[0]];
+        assert_eq!(is_restored, is_corrupt);
+        engine.finish().await;
+    }
+}
