@@ -168,7 +168,7 @@ fn limit_error(holder: &SpaceHolder, max_bytes: u64, total_bytes: u64, file_byte
             max_bytes,
             file_bytes,
             "bytes",
-            "split it, or raise `server.max_spool_bytes`",
+            "split it, or raise `server.max_spool_size`",
         ),
         _ => Error::unavailable(format!(
             "the space for uploaded files is exhausted: at most {max_bytes} bytes at a time"

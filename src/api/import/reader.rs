@@ -16,7 +16,7 @@ pub(super) enum ReadOutcome<T> {
 /// Resizes a lease for `subject`, a part of a file that cannot be split. Errors: `TooLarge`, `Unavailable`.
 pub(super) fn reserve(lease: &mut Lease, bytes: u64, subject: &str, advice: &str) -> Result<()> {
     if bytes > lease.capacity() {
-        let advice = format!("{advice}, or raise `server.max_inflight_body_bytes`");
+        let advice = format!("{advice}, or raise `server.max_inflight_body_size`");
         return Err(too_large(
             subject,
             lease.capacity(),

@@ -110,6 +110,20 @@ fn config_key_table_lists_every_field_of_the_settings() {
 }
 
 #[test]
+fn no_listener_is_open_to_the_network_without_api_keys() {
+    let listeners = key_names().filter(|name| name.ends_with("listen") || *name == "server.grpc");
+    let listeners: Vec<_> = listeners.collect();
+    assert!(listeners.len() >= 4, "{listeners:?}");
+    for name in listeners {
+        from_flag(name, "127.0.0.1:4000").expect(name);
+        assert_refused(
+            from_flag(name, "0.0.0.0:4000"),
+            &[name, "open to the network"],
+        );
+    }
+}
+
+#[test]
 fn incomplete_access_settings_and_invalid_prices_and_tiers_are_refused() {
     let network = "[server]\nlisten = \"0.0.0.0:3000\"\n";
     for (text, problem) in [
@@ -377,7 +391,7 @@ fn out_of_range_and_conflicting_settings_are_refused() {
         ),
         (
             "[server]\nrequest_timeout_ms = 0",
-            "`server.request_timeout_ms` is 0",
+            "`server.request_timeout` is 0",
         ),
         (
             "[storage]\nurl = \"s3://id:key@bucket\"",
@@ -405,7 +419,7 @@ fn out_of_range_and_conflicting_settings_are_refused() {
         ("[remote]\naccess_key_id = \"a\"", "both or neither"),
         (
             "[tail]\nslow_bytes = 3\nmax_bytes = 2",
-            "above `tail.max_bytes`",
+            "above `tail.max_size`",
         ),
         (
             "[tail]\nnode_bytes = 1\nmax_bytes = 2",

@@ -50,13 +50,10 @@ pub fn violations(settings: &Settings) -> Vec<String> {
 
 fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
     let positive_settings = [
-        ("server.max_body_bytes", settings.server.max_body_bytes),
+        ("server.max_body_size", settings.server.max_body_bytes),
+        ("server.request_timeout", settings.server.request_timeout_ms),
         (
-            "server.request_timeout_ms",
-            settings.server.request_timeout_ms,
-        ),
-        (
-            "storage.request_timeout_ms",
+            "storage.request_timeout",
             settings.storage.request_timeout_ms,
         ),
         (
@@ -67,13 +64,13 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
             "server.max_connections",
             settings.server.max_connections as u64,
         ),
-        ("server.idle_timeout_ms", settings.server.idle_timeout_ms),
-        ("auth.refresh_ms", settings.auth.refresh_ms),
-        ("jwt.refresh_secs", settings.jwt.refresh_secs),
-        ("storage.retry_budget_ms", settings.storage.retry_budget_ms),
+        ("server.idle_timeout", settings.server.idle_timeout_ms),
+        ("auth.refresh", settings.auth.refresh_ms),
+        ("jwt.refresh", settings.jwt.refresh_secs),
+        ("storage.retry_budget", settings.storage.retry_budget_ms),
         ("backup.keep", settings.backup.keep as u64),
-        ("flush.claim_patience_ms", settings.flush.claim_patience_ms),
-        ("background.interval_ms", settings.background.interval_ms),
+        ("flush.claim_patience", settings.flush.claim_patience_ms),
+        ("background.interval", settings.background.interval_ms),
         (
             "background.open_namespaces_max",
             settings.background.open_namespaces_max as u64,
@@ -82,7 +79,7 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
     ];
     for (name, value) in positive_settings {
         if value == 0 {
-            problems.push(format!("`{name}` is 0: expected at least 1"));
+            problems.push(format!("`{name}` is 0: expected more"));
         }
     }
 }
@@ -161,8 +158,10 @@ fn check_access(settings: &Settings, problems: &mut Vec<String>) {
         problems.push("`tls.client_ca` needs `tls.cert` and `tls.key`".to_owned());
     }
     let addresses = [
-        ("listen", Some(server.listen)),
-        ("grpc", server.grpc_address()),
+        ("server.listen", Some(server.listen)),
+        ("server.grpc", server.grpc_address()),
+        ("qdrant.listen", settings.qdrant.listen),
+        ("qdrant.grpc_listen", settings.qdrant.grpc_listen),
     ];
     let mut addresses = addresses
         .into_iter()
@@ -171,7 +170,7 @@ fn check_access(settings: &Settings, problems: &mut Vec<String>) {
         addresses.find(|(_, address)| settings.is_open() && !address.ip().is_loopback())
     {
         problems.push(format!(
-            "`server.{key}` is `{address}`, open to the network, but `auth.key_digests` is empty: listen on \
+            "`{key}` is `{address}`, open to the network, but `auth.key_digests` is empty: listen on \
              127.0.0.1, or make a digest with `printf %s KEY | sha256sum` and add its 64 hex digits"
         ));
     }
@@ -243,14 +242,14 @@ fn check_bodies(server: &ServerSettings, problems: &mut Vec<String>) {
     let hard_limit = limits::REQUEST_BODY_BYTES_MAX as u64;
     if server.max_body_bytes > hard_limit {
         problems.push(format!(
-            "`server.max_body_bytes` is above the hard limit: expected at most {hard_limit}, found {}",
+            "`server.max_body_size` is above the hard limit: expected at most {hard_limit}, found {}",
             server.max_body_bytes
         ));
     }
     if (1..server.max_body_bytes).contains(&server.max_inflight_body_bytes) {
         problems.push(format!(
-            "`server.max_inflight_body_bytes` is too small for one body: expected 0 or at least \
-             `server.max_body_bytes` = {}, found {}",
+            "`server.max_inflight_body_size` is too small for one body: expected 0 or at least \
+             `server.max_body_size` = {}, found {}",
             server.max_body_bytes, server.max_inflight_body_bytes
         ));
     }
@@ -293,14 +292,14 @@ fn check_storage(storage: &StorageSettings, problems: &mut Vec<String>) {
 fn check_tail(tail: &TailSettings, problems: &mut Vec<String>) {
     if tail.max_bytes != 0 && tail.slow_bytes > tail.max_bytes {
         problems.push(format!(
-            "`tail.slow_bytes` is above `tail.max_bytes`: expected at most {}, found {}",
+            "`tail.slow_size` is above `tail.max_size`: expected at most {}, found {}",
             tail.max_bytes, tail.slow_bytes
         ));
     }
     if tail.node_bytes != 0 && tail.node_bytes < tail.max_bytes {
         problems.push(format!(
-            "`tail.node_bytes` is too small for one full tail: expected 0 or at least \
-             `tail.max_bytes` = {}, found {}",
+            "`tail.node_size` is too small for one full tail: expected 0 or at least \
+             `tail.max_size` = {}, found {}",
             tail.max_bytes, tail.node_bytes
         ));
     }
@@ -310,7 +309,7 @@ fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>)
     let bounded_settings = [
         ("fan_in", compaction.fan_in as u64, 2, 64),
         ("max_segments", compaction.max_segments as u64, 2, 1_000),
-        ("target_bytes", compaction.target_bytes, 1 << 20, 1 << 32),
+        ("target_size", compaction.target_bytes, 1 << 20, 1 << 32),
         (
             "target_rows",
             compaction.target_rows,
@@ -320,7 +319,7 @@ fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>)
         ("dead_percent", compaction.dead_percent, 1, 100),
     ];
     for (name, value, min, max) in bounded_settings {
-        let is_share_of_memory = name == "target_bytes" && value == 0;
+        let is_share_of_memory = name == "target_size" && value == 0;
         if !is_share_of_memory && !(min..=max).contains(&value) {
             problems.push(format!(
                 "`compaction.{name}` is out of range: expected {min} to {max}, found {value}"
@@ -332,11 +331,11 @@ fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>)
 fn check_vector_index(index: &VectorIndexSettings, problems: &mut Vec<String>) {
     let bounded_settings = [
         ("min_rows", index.min_rows, 1, 100_000),
-        ("build_bytes", index.build_bytes, 16 << 20, 64 << 30),
+        ("build_memory", index.build_bytes, 16 << 20, 64 << 30),
         ("partition_rows", index.partition_rows, 256, 1 << 26),
     ];
     for (name, value, min, max) in bounded_settings {
-        let is_share_of_memory = name == "build_bytes" && value == 0;
+        let is_share_of_memory = name == "build_memory" && value == 0;
         if !is_share_of_memory && !(min..=max).contains(&value) {
             problems.push(format!(
                 "`vector_index.{name}` is out of range: expected {min} to {max}, found {value}"
@@ -369,14 +368,14 @@ fn check_cache(cache: &CacheSettings, problems: &mut Vec<String>) {
     let min = limits::CACHE_BYTES_MIN;
     if cache.memory_bytes != 0 && cache.memory_bytes < min {
         problems.push(format!(
-            "`cache.memory_bytes` is too small: expected 0 or at least {min}, found {}",
+            "`cache.memory` is too small: expected 0 or at least {min}, found {}",
             cache.memory_bytes
         ));
     }
     let min = limits::CACHE_DISK_BYTES_MIN;
     if cache.disk_bytes != 0 && cache.disk_bytes < min {
         problems.push(format!(
-            "`cache.disk_bytes` is too small: expected 0 or at least {min}, found {}",
+            "`cache.disk_size` is too small: expected 0 or at least {min}, found {}",
             cache.disk_bytes
         ));
     }

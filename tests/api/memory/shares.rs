@@ -261,7 +261,7 @@ async fn spooled_uploads_obey_the_server_limit_and_the_per_key_share() {
     assert_refused(
         spool(&app, "", "a", SPOOL_MIB + 1).await,
         413,
-        "server.max_spool_bytes",
+        "server.max_spool_size",
     );
     let _first = spool(&app, &a, "a", 6).await.expect("within the share");
     assert_refused(spool(&app, &a, "a", 1).await, 503, "exhausted");

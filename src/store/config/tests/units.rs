@@ -221,3 +221,19 @@ fn flag_and_environment_precedence_holds_across_aliases_of_a_setting() {
 fn misspelt_setting_without_a_unit_suffix_gets_a_suggestion_without_one() {
     assert_refused(from_flag("cache.memroy", "1GiB"), &["`cache.memory`"]);
 }
+
+#[test]
+fn value_out_of_range_is_refused_under_the_name_that_the_manual_gives() {
+    let mut n_refusals = 0;
+    for key in KEYS.iter().filter(|key| key.unitless_name.is_some()) {
+        for value in ["0", "1", "1000000000000000"] {
+            let Err(error) = from_flag(key.name, value) else {
+                continue;
+            };
+            n_refusals += 1;
+            let old_name = format!("`{}`", key.name);
+            assert!(!error.chain().contains(&old_name), "{error}");
+        }
+    }
+    assert!(n_refusals >= 15, "{n_refusals}");
+}

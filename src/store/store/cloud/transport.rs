@@ -150,7 +150,7 @@ impl Transport {
         let upload_ms = (request.body().content_length() as u64 * UPLOAD_MS_PER_MIB) >> 20;
         let limit_ms = self.timeout_ms.saturating_add(upload_ms);
         let Some(response) = within_ms(limit_ms, self.inner.execute(request)).await else {
-            let reason = format!("no reply within {limit_ms} ms (`storage.request_timeout_ms`)");
+            let reason = format!("no reply within {limit_ms} ms (`storage.request_timeout`)");
             return Err(HttpError::new_boxed(HttpErrorKind::Timeout, reason.into()));
         };
         Ok(response?.map(|body| {
