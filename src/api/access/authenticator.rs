@@ -9,7 +9,7 @@ use super::keyring::{Keyring, digest, hex};
 use super::keys::SECRET_PREFIX;
 use super::pacer::Pacer;
 use super::{AccessLog, Principal, unauthenticated};
-use crate::config::Settings;
+use crate::config::{JwtSettings, Settings};
 use crate::error::{Error, Result};
 use crate::types::Clock;
 
@@ -31,22 +31,25 @@ pub struct Authenticator {
 impl Authenticator {
     /// Creates an authenticator. Reads nothing. Errors: `InvalidRequest` for the `[jwt]` settings.
     pub fn new(settings: &Settings, log: Arc<AccessLog>, clock: &Arc<dyn Clock>) -> Result<Self> {
-        let tokens = settings.jwt.jwks.as_deref().map(|source| {
-            Ok::<_, Error>((
-                KeySet::new(source, settings.jwt.refresh_secs, Arc::clone(clock))?,
-                ClaimRules::new(&settings.jwt)?,
-            ))
-        });
         Ok(Self {
             keyring: Keyring(settings.auth.key_digests.clone()),
             log,
             pacer: Pacer::new(Arc::clone(clock)),
-            tokens: tokens.transpose()?,
+            tokens: token_checks(&settings.jwt, clock)?,
             anonymous: settings
                 .is_open()
                 .then(|| Arc::new(Principal::operator(None))),
             max_staleness_ms: settings.auth.refresh_ms.saturating_add(STALENESS_GRACE_MS),
         })
+    }
+
+    /// Checks the `[jwt]` settings as a server does at its start, and reads the key set even from a URL, which a server
+    /// would retry later. Errors: `InvalidRequest`.
+    pub async fn check_token_settings(jwt: &JwtSettings, clock: &Arc<dyn Clock>) -> Result<()> {
+        match token_checks(jwt, clock)? {
+            Some((keys, _)) => keys.read().await,
+            None => Ok(()),
+        }
     }
 
     /// Whether a request needs no key.
@@ -128,6 +131,14 @@ impl Authenticator {
         }
         Ok(Arc::new(principal))
     }
+}
+
+fn token_checks(jwt: &JwtSettings, clock: &Arc<dyn Clock>) -> Result<Option<(KeySet, ClaimRules)>> {
+    let Some(source) = &jwt.jwks else {
+        return Ok(None);
+    };
+    let keys = KeySet::new(source, jwt.refresh_secs, Arc::clone(clock))?;
+    Ok(Some((keys, ClaimRules::new(jwt)?)))
 }
 
 fn invalid_key() -> Error {

@@ -210,7 +210,7 @@ impl KeySet {
         }
     }
 
-    async fn read(&self) -> Result<()> {
+    pub(super) async fn read(&self) -> Result<()> {
         let bytes = match &self.source {
             Source::File(path) => tokio::fs::read(path)
                 .await

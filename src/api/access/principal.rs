@@ -174,6 +174,16 @@ impl Principal {
         self.grants_with_role(role).next().is_some()
     }
 
+    /// The way out for a caller that lacks `role`.
+    pub fn advice_without(&self, role: Role) -> &str {
+        if self.policy.is_some() && role != Role::Read {
+            return "a key or token with a filter or hidden attributes can only read, whatever its scope, so use a key without them";
+        }
+        self.withheld
+            .as_deref()
+            .unwrap_or("use a key with that scope")
+    }
+
     /// The readable names that begin with `prefix`, as patterns that are disjoint and ascending.
     pub fn readable(&self, prefix: &str) -> Vec<Pattern> {
         let narrow_to_prefix = |Grant { pattern, .. }: &Grant| {

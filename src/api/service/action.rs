@@ -47,10 +47,7 @@ impl Action {
             let scope = name.map_or("any namespace".to_owned(), |name| {
                 format!("namespace `{name}`")
             });
-            let advice = principal
-                .withheld
-                .as_deref()
-                .unwrap_or("use a key with that scope");
+            let advice = principal.advice_without(role);
             return Err(forbidden(format!(
                 "key `{key}` does not have the role `{}` in {scope}: {advice}",
                 role.name()

@@ -310,7 +310,10 @@ async fn restricted_key_cannot_fork_or_use_allow_degraded_or_disable_cache() {
             json!({"branch_from_namespace": "t"}),
         )
         .await
-        .refused(403, "the role `write`");
+        .refused(
+            403,
+            "the role `write` in namespace `t2`: a key or token with a filter or hidden attributes can only read",
+        );
     let (own, copy) = (
         server.scoped("own", "admin", &["own"]).await,
         json!({"source_namespace": "t", "source_api_key": key}),

@@ -276,7 +276,7 @@ async fn unknown_key_id_refetches_the_jwks_url_at_a_limited_rate() {
 }
 
 #[tokio::test]
-async fn invalid_token_settings_are_named_at_startup() {
+async fn invalid_token_settings_are_named_at_startup_and_by_the_doctor() {
     for (jwks, rule, cause) in [
         ("missing.json", "a=read:*", "cannot read `missing.json`"),
         ("Cargo.toml", "a=read:*", "signing keys"),
@@ -290,5 +290,19 @@ async fn invalid_token_settings_are_named_at_startup() {
         let started = async { Tenancy::new(&Rig::new().engine, &settings)?.load().await };
         let error = started.await.expect_err(cause);
         assert!(error.message().contains(cause), "{error}");
+        let store = tempfile::tempdir().expect("a folder");
+        let doctor = std::process::Command::new(env!("CARGO_BIN_EXE_elacsym"))
+            .args(["doctor", "--storage-url"])
+            .arg(store.path())
+            .envs([
+                ("ELACSYM_JWT__JWKS", jwks),
+                ("ELACSYM_JWT__ISSUER", "issuer"),
+                ("ELACSYM_JWT__AUDIENCE", "search"),
+                ("ELACSYM_JWT__SCOPE_MAP", rule),
+            ])
+            .output()
+            .expect("the program starts");
+        let told = String::from_utf8_lossy(&doctor.stderr);
+        assert!(!doctor.status.success() && told.contains(cause), "{told}");
     }
 }

@@ -9,6 +9,7 @@ mod thorough;
 
 pub(super) use self::thorough::examine;
 use super::startup;
+use crate::access::Authenticator;
 use crate::config::Settings;
 use crate::db::{Parts, preflight};
 use crate::error::Result;
@@ -20,9 +21,10 @@ use crate::vector::kernel;
 pub(super) fn doctor(settings: &Settings) -> Result<()> {
     startup::runtime()?.block_on(async {
         Tls::load(&settings.tls).await?;
+        let node_parts = Parts::open_unchecked(settings).await?;
+        Authenticator::check_token_settings(&settings.jwt, &node_parts.clock).await?;
         println!("settings: sound");
         println!("{}", describe_access(settings));
-        let node_parts = Parts::open_unchecked(settings).await?;
         println!("distance kernels: {}", kernel::selected());
         println!("store: {}", node_parts.location);
         preflight::check_file_system(&node_parts, &settings.storage)?;
