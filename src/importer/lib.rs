@@ -11,6 +11,7 @@ mod collection;
 mod context;
 mod destination;
 mod events;
+mod exported_schema;
 mod flags;
 mod git;
 mod input;

@@ -3,10 +3,12 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use elacsym_api::files::Names;
 use elacsym_api::files::schema_file::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
 use serde_json::{Map, Value, json};
 
 use super::arguments::ImportArgs;
+use super::exported_schema::{with_exported_metric, with_imported_names};
 use super::input::Input;
 use super::location::unreadable_error;
 use crate::config::ModelSettings;
@@ -185,7 +187,8 @@ impl LoadOptions<'_> {
             .filter(|path| path.is_file());
         let exported = exported_path
             .map(|path| self.read_schema(&path))
-            .transpose()?;
+            .transpose()?
+            .map(|schema| with_imported_names(schema, &self.column_names()));
         let Some(argument) = &self.args.schema else {
             return Ok(exported);
         };
@@ -202,6 +205,19 @@ impl LoadOptions<'_> {
             schema.insert(name, declaration);
         }
         Ok(Some(schema))
+    }
+
+    fn column_names(&self) -> Names {
+        let tables = &self.args.tables;
+        let renames = tables.map.iter().filter_map(|text| text.split_once('='));
+        let vector_rename = tables.vector.as_deref().map(|column| (column, "vector"));
+        Names {
+            id: None,
+            renamed: (vector_rename.into_iter().chain(renames))
+                .map(|(column, attribute)| (column.to_owned(), attribute.into()))
+                .collect(),
+            excluded: self.args.exclude.iter().cloned().collect(),
+        }
     }
 
     fn read_schema(&self, path: &Path) -> Result<Map<String, Value>> {
@@ -225,23 +241,4 @@ impl LoadOptions<'_> {
 fn parse_inline_schema(text: &str) -> Result<Map<String, Value>> {
     serde_json::from_str(text)
         .map_err(|error| Error::invalid("--schema is not JSON of a schema").with_source(error))
-}
-
-/// An export records the distance metric in the declarations of its vectors, so a vector that is declared anew would lose the metric.
-fn with_exported_metric(declaration: Value, exported: Option<&Value>) -> Value {
-    let Some(metric) = exported.and_then(|exported| exported["ann"].get("distance_metric")) else {
-        return declaration;
-    };
-    let kind = declaration.as_str().or(declaration["type"].as_str());
-    let is_vector = kind.is_some_and(|kind| kind.starts_with('[') && !kind.starts_with("[]"));
-    let names_no_metric = matches!(declaration["ann"], Value::Null | Value::Bool(true));
-    if !is_vector || !names_no_metric {
-        return declaration;
-    }
-    let mut options = match declaration {
-        Value::Object(_) => declaration,
-        kind => json!({"type": kind}),
-    };
-    options["ann"] = json!({"distance_metric": metric});
-    options
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 #[cfg(feature = "documents")]
 mod documents;
+mod exported_schemas;
 mod files;
 mod folders;
 mod lines;

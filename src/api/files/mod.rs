@@ -164,7 +164,7 @@ impl Names {
     }
 
     /// Whether a column, or an object that holds it, is left out.
-    pub(crate) fn is_excluded(&self, name: &str) -> bool {
+    pub fn is_excluded(&self, name: &str) -> bool {
         let mut excluded = self.excluded.iter();
         excluded.any(|excluded| name == excluded || is_below(name, excluded))
     }

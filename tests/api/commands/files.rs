@@ -477,43 +477,6 @@ fn names_and_codes_are_searchable_after_an_import() {
 }
 
 #[test]
-fn schema_option_changes_only_the_attributes_of_an_export_that_it_declares() {
-    let rows = json!([{"id": 1, "vector": [1.0, 0.0], "at": "2024-03-01T00:00:00Z", "n": 1}]);
-    let (dir, is_done, told) = import_text(
-        r#"a.json --distance-metric euclidean_squared --schema {"at":"datetime"}"#,
-        &rows.to_string(),
-    );
-    assert!(is_done, "{told}");
-    let dir = dir.path();
-    let exported_schema = |name: &str| -> Value {
-        done(dir, &["export", name, "-o", &format!("{name}.ndjson")]);
-        let text = std::fs::read(dir.join(format!("{name}.ndjson.schema.json"))).expect("written");
-        serde_json::from_slice(&text).expect("JSON")
-    };
-    let original = exported_schema("t");
-    std::fs::write(dir.join("given.json"), r#"{"n": "float"}"#).expect("written");
-    for (name, argument, attribute, kind) in [
-        ("inline", r#"{"n":"float"}"#, "n", "float"),
-        ("file", "given.json", "n", "float"),
-        ("short", r#"{"vector":"[2]f16"}"#, "vector", "[2]f16"),
-        (
-            "long",
-            r#"{"vector":{"type":"[2]f16","ann":true}}"#,
-            "vector",
-            "[2]f16",
-        ),
-    ] {
-        done(
-            dir,
-            &["import", "t.ndjson", "-n", name, "--schema", argument],
-        );
-        let mut expected = original.clone();
-        expected[attribute]["type"] = kind.into();
-        assert_eq!(exported_schema(name), expected, "{name}");
-    }
-}
-
-#[test]
 fn export_keeps_nesting_and_the_metric_in_every_format() {
     let rows = json!([
         {"id": 1, "vector": [10.0, 0.0], "it": [{"k": "a"}], "o": {"p": {"q": 1}, "r.s": "x"}, "b": [true, false], "w": {"a": 0.5}, "a.b": 2},

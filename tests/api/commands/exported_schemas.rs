@@ -1,0 +1,80 @@
+//! The schema file of an export, beside the options of an import.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::done;
+use super::files::import_text;
+
+fn exported_schema(dir: &Path, name: &str) -> String {
+    done(dir, &["export", name, "-o", &format!("{name}.ndjson")]);
+    std::fs::read_to_string(dir.join(format!("{name}.ndjson.schema.json"))).expect("written")
+}
+
+fn parse(text: &str) -> Value {
+    serde_json::from_str(text).expect("JSON")
+}
+
+#[test]
+fn schema_option_changes_only_the_attributes_of_an_export_that_it_declares() {
+    let rows = json!([{"id": 1, "vector": [1.0, 0.0], "at": "2024-03-01T00:00:00Z", "n": 1}]);
+    let (dir, is_done, told) = import_text(
+        r#"a.json --distance-metric euclidean_squared --schema {"at":"datetime"}"#,
+        &rows.to_string(),
+    );
+    assert!(is_done, "{told}");
+    let dir = dir.path();
+    let original = parse(&exported_schema(dir, "t"));
+    std::fs::write(dir.join("given.json"), r#"{"n": "float"}"#).expect("written");
+    for (name, argument, attribute, kind) in [
+        ("inline", r#"{"n":"float"}"#, "n", "float"),
+        ("file", "given.json", "n", "float"),
+        ("short", r#"{"vector":"[2]f16"}"#, "vector", "[2]f16"),
+        (
+            "long",
+            r#"{"vector":{"type":"[2]f16","ann":true}}"#,
+            "vector",
+            "[2]f16",
+        ),
+    ] {
+        done(
+            dir,
+            &["import", "t.ndjson", "-n", name, "--schema", argument],
+        );
+        let mut expected = original.clone();
+        expected[attribute]["type"] = kind.into();
+        assert_eq!(parse(&exported_schema(dir, name)), expected, "{name}");
+    }
+}
+
+#[test]
+fn declarations_of_an_export_follow_the_columns_that_an_import_renames_or_excludes() {
+    let rows = json!([{"id": 1, "vector": [1.0, 0.0], "at": "2024-03-01T00:00:00Z", "n": 1, "shop": {"rank": 2}}]);
+    let (dir, is_done, told) = import_text(
+        r#"a.json --nested --distance-metric euclidean_squared --schema {"at":"datetime","n":"float","shop.rank":"float"}"#,
+        &rows.to_string(),
+    );
+    assert!(is_done, "{told}");
+    let dir = dir.path();
+    let original = exported_schema(dir, "t");
+    for (old, new) in [("at", "day"), ("vector", "place"), ("shop", "store")] {
+        let rename = format!("{old}={new}");
+        done(dir, &["import", "t.ndjson", "-n", new, "--map", &rename]);
+        let mut expected = parse(&original.replace(&format!("\"{old}"), &format!("\"{new}")));
+        if old == "vector" {
+            // A schema leaves this option open only under the name `vector`.
+            expected[new]["filterable"] = false.into();
+        }
+        assert_eq!(parse(&exported_schema(dir, new)), expected, "{rename}");
+    }
+    for column in ["n", "vector"] {
+        done(
+            dir,
+            &["import", "t.ndjson", "-n", column, "--exclude", column],
+        );
+        let mut expected = parse(&original);
+        expected.as_object_mut().expect("a schema").remove(column);
+        assert_eq!(parse(&exported_schema(dir, column)), expected, "{column}");
+    }
+}
