@@ -123,7 +123,7 @@ fn parse_filter(level: &str) -> Result<EnvFilter> {
 /// Silences foyer's open and close messages and rmcp's copies of requests, unless the filter names them explicitly.
 fn silence_libraries(filter: &str) -> String {
     let is_verbose = |word: &str| {
-        ["info", "debug"]
+        ["info", "debug", "trace"]
             .iter()
             .any(|level| level.eq_ignore_ascii_case(word))
     };
@@ -212,6 +212,14 @@ mod tests {
             (7, 100),
             "{lines}"
         );
+    }
+
+    #[test]
+    fn copies_of_mcp_requests_are_logged_at_no_general_level() {
+        for level in LEVELS {
+            let log = || tracing::info!(target: "rmcp::service", "received request");
+            assert_eq!(logged_of(level, LogFormat::Text, log), "", "{level}");
+        }
     }
 
     #[test]

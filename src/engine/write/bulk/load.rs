@@ -218,7 +218,12 @@ async fn write_run(
         Err(error) => error,
     };
     // Safe after an unknown outcome too: the segment's slot precedes every slot that is written from here on.
-    tracing::info!(namespace = %name, reason = %error.chain(), "bulk load falls back to the log");
+    let reason = match error.kind() {
+        // The message of a refusal may quote a row.
+        ErrorKind::InvalidRequest | ErrorKind::TooLarge => error.code().name().to_owned(),
+        _ => error.chain(),
+    };
+    tracing::info!(namespace = %name, %reason, "bulk load falls back to the log");
     let mut commits = Vec::new();
     let log_batches = async {
         for (index, batch) in run.batches.iter().enumerate() {
