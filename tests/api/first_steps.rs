@@ -45,6 +45,20 @@ fn command_that_finds_no_server_says_how_to_start_one() {
 }
 
 #[test]
+fn command_says_when_settings_make_it_ignore_the_server() {
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
+    let address = socket.local_addr().expect("an address");
+    let (is_done, told) = run(&format!(
+        "ns list --url {address} --set storage.url=memory://"
+    ));
+    assert!(
+        is_done && told.contains("does not call the server"),
+        "{told}"
+    );
+}
+
+#[test]
 fn help_names_text_search_and_a_setting_of_other_engines_gets_its_advice() {
     assert!(
         run("--help")

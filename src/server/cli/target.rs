@@ -173,6 +173,13 @@ async fn open_bucket(target: &TargetArgs) -> Result<Option<EmbeddedService>> {
     let Some(mut settings) = target.bucket_settings()? else {
         return Ok(None);
     };
+    if target.server.url.is_some() && target.settings.storage_url.is_none() {
+        eprintln!(
+            "elacsym: note: with --config or --set, the command opens the store `{}` itself, and does not call the server at {}",
+            settings.storage.url,
+            target.server.url()
+        );
+    }
     config::add_default_model(&mut settings);
     // A lower limit protects a server from its clients, and a command has none.
     settings.server.max_body_bytes = REQUEST_BODY_BYTES_MAX as u64;
