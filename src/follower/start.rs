@@ -11,6 +11,7 @@ use super::session::{Session, Source, observe, patiently};
 use super::{Follower, options, refusal, settings};
 use crate::error::{Error, Result};
 use crate::runtime::clock::sleep_ms;
+use crate::types::Clock;
 
 /// The time between two attempts of a second follower to take over, milliseconds.
 const STANDBY_MS: u64 = 500;
@@ -155,6 +156,8 @@ async fn take_over<'a>(follower: &'a Follower<'a>) -> Result<Database<'a>> {
         ));
         follower.note_start();
         while !database.try_lock().await? {
+            // The follower that has the table reports the lag.
+            follower.metrics.current_at_ms.set(follower.clock.now().0);
             sleep_ms(STANDBY_MS).await;
         }
     }

@@ -119,3 +119,12 @@ def test_writes_to_other_tables_leave_little_wal_in_the_slot(rig):
     rig.sql("insert into other select repeat('x', 1000) from generate_series(1, 70000)")
     eventually(lambda: metrics(address)["elacsym_follow_retained_wal_bytes"] > 64e6)
     eventually(lambda: metrics(address)["elacsym_follow_lag_seconds"] > 5)
+
+
+def test_spare_follower_reports_no_lag(rig):
+    accounts(rig, 1)
+    address = free_address()
+    rig.follow()
+    rig.follow(f"--metrics-listen={address}", until="waiting to take over")
+    time.sleep(4)
+    eventually(lambda: metrics(address)["elacsym_follow_lag_seconds"] < 2, 10)

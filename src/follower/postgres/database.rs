@@ -178,7 +178,7 @@ impl<'a> Database<'a> {
 
     pub(crate) fn missing_table(&self) -> Error {
         Error::invalid(format!(
-            "table `{}` was not found in the database `{}`: give it as SCHEMA.TABLE, with capital letters in double quotes",
+            "table `{}` was not found in the database `{}`: give it as SCHEMA.TABLE, with capital letters in double quotes, and check that the role has USAGE on the schema",
             self.table_name, self.address.database
         ))
     }
