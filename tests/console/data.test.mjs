@@ -85,7 +85,7 @@ test("a file without ids is numbered on request, a type is corrected, and bad ro
 test("a failed import preview shows the cause", async (t) => {
   const page = await visit(t, await serve(t, {}, []));
   for (const [name, content, cause] of [
-    ["sheet.xlsx", "PK", /Save a spreadsheet as CSV/],
+    ["sheet.xlsx", "PK", /Spreadsheets and documents go through the command elacsym import/],
     ["empty.ndjson", "", /No importable row/],
     ["cut.parquet", "PAR1 and no more", /Parquet/],
     ["plain.csv.gz", "id,name\n1,not packed\n", /not gzip/],

@@ -77,5 +77,8 @@ def test_question_of_the_demo_is_answered_by_meaning_alone(processes, hub_access
         body = query | {"search": query["search"] | options}
         return [row["title"] for row in server.post("/v2/namespaces/tate/query", body)["rows"]]
 
-    assert titles({"semantic": 0, "typos": False}) == []
+    # Only the stop word of the question occurs in the demo.
+    content_words = query["search"]["query"].replace(" and ", " ")
+    assert titles({"query": content_words, "semantic": 0, "typos": False}) == []
+    assert "Melancholy" not in titles({"semantic": 0})
     assert "Melancholy" in titles({})

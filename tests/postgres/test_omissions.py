@@ -165,6 +165,9 @@ def test_changes_that_send_no_rows_or_no_keys_lead_to_a_new_copy(rig):
         ),
     ]:
         rig.sql(statements)
+        if statements.startswith("alter type"):
+            # This locks no table, so the follower can pass its commit a moment before the new type is visible.
+            rig.sql("select pg_logical_emit_message(true, 'test', ''::text)")
         assert_equal(copy)
     assert "the type of a column was altered" in follower.log.read_text()
 
@@ -188,8 +191,11 @@ def test_key_that_no_document_shows_is_told_with_the_way_out(rig):
 
 def test_long_text_that_ends_filters_is_told_with_a_way_out_that_works(rig):
     rig.sql("create table items (id int primary key, title text, body text, shop text)")
+    # A searched column is filterable unless it has a long text at the start.
+    rig.sql("insert into items values (1, 'a', repeat('y', 5000), 's')")
     follower = rig.follow("--search=body")
     rig.server.post("/v1/namespaces/items/schema", {"shop": {"type": "string", "tenant": True}})
+    rig.sql("delete from items")
     rig.sql("insert into items values (1, 'a', repeat('x', 5000), 's'), (2, 'b', '', repeat('x', 5000))")
     assert list(rig.documents()) == [1] and "set aside the row (2)" in follower.log.read_text()
     assert "now get 400" not in follower.log.read_text()
