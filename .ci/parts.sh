@@ -86,11 +86,11 @@ part_soak() {
 
 # The oldest version that is supported.
 part_postgres_15() {
-    ELACSYM_TEST_SECONDS=1800 with_release "tests/postgres/run, version 15" follow_postgres 15
+    ELACSYM_TEST_SECONDS=1800 with_release "tests/postgres/run, version 15" with_postgres 15 tests/postgres/run
 }
 
 part_postgres_18() {
-    ELACSYM_TEST_SECONDS=1800 with_release "tests/postgres/run, version 18" follow_postgres 18
+    ELACSYM_TEST_SECONDS=1800 with_release "tests/postgres/run, version 18" with_postgres 18 tests/postgres/run
 }
 
 part_models() {
@@ -108,5 +108,6 @@ part_python() {
 }
 
 part_coverage() {
-    step "tests/coverage/run" as_user tests/coverage/run
+    step "install the gRPC tools" install_tools grpc-tools grpcurl nginx openssl
+    step "tests/coverage/run" as_user with_postgres 18 tests/coverage/run
 }
