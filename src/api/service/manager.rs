@@ -12,7 +12,7 @@ const ACTOR: &str = "(library)";
 
 /// A database whose namespaces have names, quotas and usage, which it shares with the servers on its store.
 ///
-/// Enforces the quotas of documents, storage and dimensions, as they were at its own last call. The other quotas and the
+/// Enforces the quotas of documents, storage, dimensions and model tokens, as they were at its own last call. The other quotas and the
 /// statuses concern requests to a server.
 ///
 /// ```

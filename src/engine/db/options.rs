@@ -11,7 +11,7 @@ use crate::error::Result;
 pub struct Options(Vec<(String, Secret)>);
 
 impl Options {
-    /// Sets any key of `config/elacsym.toml`, such as `flush.age`. The sections `server`, `auth` and `log` have no effect.
+    /// Sets any key of `config/elacsym.toml`, such as `flush.age`. The keys for listeners, API keys and logs have no effect.
     pub fn set(mut self, key: &str, value: impl ToString) -> Self {
         self.0
             .push((key.to_owned(), Secret::new(value.to_string())));

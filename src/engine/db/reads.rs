@@ -67,7 +67,7 @@ impl Namespace {
         Groups::new(&request, self.run(&request).await?)
     }
 
-    /// Runs any request that the server can: several subqueries on one state, scores, highlights, measurements of recall.
+    /// Runs a request in the form that the engine takes, for several subqueries on one state, scores, highlights or measurements of recall.
     ///
     /// [`Query::into_request`] gives a request to start from, and [`request`](crate::request) has its parts.
     pub async fn execute(&self, request: &request::QueryRequest) -> Result<QueryResponse> {
