@@ -96,7 +96,7 @@ impl TailView {
         !self.touched.is_empty()
     }
 
-    /// The visible rows in commit order, each with the sequence that wrote it ([`AttrId::SEQ`]).
+    /// The visible rows in commit order, each with the sequence that wrote it (`AttrId::SEQ`).
     /// Errors: `Internal` if they cannot be copied.
     pub fn visible(&self) -> Result<Vec<RecordBatch>> {
         let chunks = self.chunks.iter().map(|chunk| {

@@ -492,7 +492,7 @@ pub(crate) fn duplicate_field_error(name: &str) -> Error {
     Error::invalid(format!("duplicate field `{}`", clip(name)))
 }
 
-/// Parses a body that must be an object, also charging for its typed form. Errors: as [`parse`].
+/// Parses a body that must be an object, also charging for its typed form. Errors: as `parse`.
 pub fn parse_object(body: &[u8], meter: &Meter) -> Result<Map<String, Value>> {
     let scope = Scope::new(meter);
     let tree = parse(body, &scope, AnyValue(&scope))?;
