@@ -17,8 +17,8 @@ pub(super) fn with_imported_names(schema: Map<String, Value>, names: &Names) -> 
             if let Some(Value::Array(paths)) = declaration.get_mut("json") {
                 paths.retain(|path| path.as_str().is_some_and(|path| !names.is_excluded(path)));
             }
-        } else if let Some(vectors) = declaration.pointer_mut("/embed/attribute") {
-            rename(vectors, names);
+        } else if let Some(vector_name) = declaration.pointer_mut("/embed/attribute") {
+            rename(vector_name, names);
         }
         if let Some(name) = imported_name(&name, names) {
             renamed_schema.insert(name, declaration);
@@ -27,7 +27,7 @@ pub(super) fn with_imported_names(schema: Map<String, Value>, names: &Names) -> 
     renamed_schema
 }
 
-/// Returns whether the column is imported.
+/// Replaces the name of a column with the name of its attribute. Returns false if the column is excluded.
 fn rename(path: &mut Value, names: &Names) -> bool {
     let Some(name) = path.as_str().and_then(|path| imported_name(path, names)) else {
         return false;

@@ -7,7 +7,10 @@ use crate::types::{SlotHash, WalSeq};
 
 /// The link of a slot. The replacement of a corrupt slot has none, even if its format level gives the header a field for one.
 pub(super) fn link_of(header: &SlotHeader, entry: &Entry) -> Option<Link> {
-    header.link.filter(|_| !matches!(entry, Entry::Lost { .. }))
+    if matches!(entry, Entry::Lost { .. }) {
+        return None;
+    }
+    header.link
 }
 
 /// Checks that a slot links to its predecessor, whose hash is `last`.
