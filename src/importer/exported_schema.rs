@@ -11,11 +11,10 @@ pub(super) fn with_imported_names(schema: Map<String, Value>, names: &Names) -> 
     let mut renamed_schema = Map::new();
     for (name, mut declaration) in schema {
         if name == NESTING_KEY {
-            if let Some(Value::Array(paths)) = declaration.get_mut("object") {
-                paths.retain_mut(|path| rename(path, names));
-            }
-            if let Some(Value::Array(paths)) = declaration.get_mut("json") {
-                paths.retain(|path| path.as_str().is_some_and(|path| !names.is_excluded(path)));
+            for kind in ["object", "json"] {
+                if let Some(Value::Array(paths)) = declaration.get_mut(kind) {
+                    paths.retain_mut(|path| rename(path, names));
+                }
             }
         } else if let Some(vector_name) = declaration.pointer_mut("/embed/attribute") {
             rename(vector_name, names);

@@ -32,7 +32,7 @@ impl JsonReader {
         whole_attributes: impl Iterator<Item = String>,
     ) -> Self {
         let numbers_rows = options.numbers_rows && options.names.id.is_none();
-        let kept_objects = options.objects.iter().chain(&options.json_columns).cloned();
+        let kept_objects = (options.objects.iter().cloned()).chain(options.renamed_json_columns());
         Self {
             lists_at_path: options.path.as_deref().map(ListsAtPath::new),
             splitter: Splitter::default(),

@@ -244,6 +244,17 @@ impl ImportOptions {
         }
     }
 
+    /// The attributes that the columns of JSON text become. The option may name a renamed column by either name, and the new names come first.
+    pub(super) fn renamed_json_columns(&self) -> BTreeSet<String> {
+        let renamed = &self.names.renamed;
+        let attribute = |name: &String| {
+            let is_new_name = renamed.values().any(|new_name| **new_name == **name);
+            let new_name = renamed.get(name).filter(|_| !is_new_name);
+            new_name.map_or_else(|| name.clone(), ToString::to_string)
+        };
+        self.json_columns.iter().map(attribute).collect()
+    }
+
     /// The types of the attributes that the namespace has and the load declares.
     pub(super) fn types(&self, schema: &NamespaceSchema) -> BTreeMap<String, AttributeType> {
         // Files hold a list of vectors as a list, though it is stored as bytes.

@@ -29,7 +29,7 @@ impl Reshaper {
             constants: constants
                 .map(|(name, value)| (options.names.of(name), value.clone()))
                 .collect(),
-            json_columns: options.json_columns.clone(),
+            json_columns: options.renamed_json_columns(),
             json_attributes,
             objects: options.objects.clone(),
         }

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::done;
-use super::files::import_text;
+use super::files::{expect_rows, import_text};
+use super::{done, run};
 
 fn exported_schema(dir: &Path, name: &str) -> String {
     done(dir, &["export", name, "-o", &format!("{name}.ndjson")]);
@@ -76,5 +76,51 @@ fn declarations_of_an_export_follow_the_columns_that_an_import_renames_or_exclud
         let mut expected = parse(&original);
         expected.as_object_mut().expect("a schema").remove(column);
         assert_eq!(parse(&exported_schema(dir, column)), expected, "{column}");
+    }
+}
+
+#[test]
+fn list_of_objects_survives_an_export_and_a_renaming_import_in_every_format() {
+    let rows = json!([{"id": 1, "items": [{"kind": "a"}, {"kind": "b"}], "shop": {"tags": [{"name": "c"}]}}]);
+    let (dir, is_done, told) = import_text("a.json --nested", &rows.to_string());
+    assert!(is_done, "{told}");
+    let dir = dir.path();
+    for (format, old, new) in [
+        ("ndjson", "items", "things"),
+        ("parquet", "items", "things"),
+        ("csv", "items", "things"),
+        ("ndjson", "shop", "store"),
+    ] {
+        let file = format!("t.{format}");
+        let name = format!("{format}-{new}");
+        done(dir, &["export", "t", "-o", &file]);
+        let output = run(
+            dir,
+            &[
+                "import",
+                &file,
+                "-n",
+                &name,
+                "--map",
+                &format!("{old}={new}"),
+            ],
+        );
+        let told = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{name}: {told}");
+        assert_eq!(told, "", "{name}: expected no note");
+        let expected = parse(&rows[0].to_string().replace(old, new));
+        assert_eq!(parse(&done(dir, &["export", &name])), expected, "{name}");
+    }
+}
+
+#[test]
+fn renamed_column_of_json_text_is_parsed_under_either_name() {
+    for name in ["old", "new"] {
+        expect_rows(
+            &format!("a.csv --json-column {name} --map old=new"),
+            r#"id,old / 1,"{""kind"":""a""}""#,
+            json!([{"id": 1, "new": {"kind": "a"}}]),
+            "",
+        );
     }
 }

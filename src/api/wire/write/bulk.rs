@@ -218,9 +218,10 @@ fn flatten(
                 }
             }
             value => {
+                let name = names.of(&name);
                 let is_object = matches!(value, RawValue::Object(_)) && !keeps_object(&name);
                 flatten_value(
-                    names.of(&name),
+                    name,
                     value,
                     (names, keeps_object),
                     meter,
