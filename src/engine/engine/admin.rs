@@ -41,7 +41,8 @@ impl Admin {
         }
     }
 
-    /// Deletes a namespace's unreferenced objects, or only reports them with `dry_run`.
+    /// Deletes a namespace's unreferenced objects, or only reports them with `dry_run`. Call again while the report
+    /// [has a backlog](GcReport::has_backlog), unless it is a dry run, which lists all garbage.
     ///
     /// Errors: `NotFound`, `Unavailable`; `Corrupted` naming an unreadable manifest. Live objects are never deleted. Cancel
     /// safe: a started pass continues.

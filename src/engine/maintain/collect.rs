@@ -7,7 +7,7 @@
 //! newest. A branch treats the objects of its source alike, but releases them from its pin instead of deleting them. Passes are
 //! idempotent and may run concurrently on any node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -19,13 +19,12 @@ use super::commit::append_plain;
 use super::holders::{borrowed_objects, exclude_snapshots, release_merge_base};
 use super::job::spawn_job;
 use super::manifests::{create_manifest, list_manifests, load_manifest, put_manifest};
+use super::orphans::OrphanListing;
 use super::replayed::exclude_replayed;
 use super::truncate::{finish_log_cleanup, truncate_log};
 use crate::boxed;
 use crate::error::{Code, Error, Result};
 use crate::fleet::messages::DelegatedJob;
-use crate::format::path;
-use crate::format::references::{Reachability, References};
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
 use crate::manifest::{self, pins};
@@ -33,10 +32,8 @@ use crate::namespace::Namespace;
 use crate::runtime::{FailPoint, failpoint};
 use crate::types::{ObjectRef, Timestamp, WalSeq};
 
-/// Keys per list request.
-const KEYS_PER_REQUEST: usize = 1_000;
-/// Maximum objects deleted per pass, to bound memory. The next pass continues.
-const OBJECTS_PER_PASS_MAX: usize = 10_000;
+/// A pass stops listing when it has found this much garbage, to bound memory. The next pass continues.
+const GARBAGE_PER_PASS: usize = 10_000;
 /// Concurrent manifest reads or object deletes.
 const REQUEST_CONCURRENCY: usize = 8;
 /// Minimum delay after a pass that left garbage, in milliseconds.
@@ -59,15 +56,11 @@ pub struct GcReport {
     pub keys: Vec<String>,
 }
 
-/// Objects that a state does not refer to.
-#[derive(Debug, Default)]
-struct GcCandidates {
-    /// Objects of ended claims, with their sizes.
-    orphans: BTreeMap<String, u64>,
-    /// Newest write time and object count of each active claim.
-    uploads_by_claim: BTreeMap<WalSeq, (Timestamp, u64)>,
-    /// Iceberg metadata with its manifest and size. It lives as long as that manifest, which this pass may release.
-    iceberg_files: Vec<(WalSeq, String, u64)>,
+impl GcReport {
+    /// Whether the pass has deleted as much as one pass may, so that another pass may find more garbage.
+    pub fn has_backlog(&self) -> bool {
+        self.objects + self.released >= GARBAGE_PER_PASS as u64
+    }
 }
 
 /// Schedules a delayed pass after objects were replaced.
@@ -122,14 +115,15 @@ async fn collect_step(namespace: &Arc<Namespace>) -> bool {
     let has_more = match report {
         Ok(report) => {
             backoff.record_success();
-            let delay_ms = namespace
-                .shared
-                .options
-                .gc
-                .interval_ms
-                .max(NEXT_PASS_DELAY_MS_MIN);
+            let interval_ms = namespace.shared.options.gc.interval_ms;
+            let delay_ms = match report.has_backlog() {
+                true => NEXT_PASS_DELAY_MS_MIN,
+                false => interval_ms.max(NEXT_PASS_DELAY_MS_MIN),
+            };
             backoff.delay_until(now.saturating_add(delay_ms));
-            report.kept > 0 || namespace.collector.is_requested.load(Ordering::Acquire)
+            report.has_backlog()
+                || report.kept > 0
+                || namespace.collector.is_requested.load(Ordering::Acquire)
         }
         Err(error) if error.code() == Code::NamespaceNotFound => false,
         Err(error) => {
@@ -146,7 +140,7 @@ async fn collect_step(namespace: &Arc<Namespace>) -> bool {
         .end_step(has_more && !shutdown.is_triggered())
 }
 
-/// Deletes unreferenced objects, or only reports them with `dry_run`.
+/// Deletes unreferenced objects, or only reports them with `dry_run`. A dry run reports even a [backlog](GcReport::has_backlog) whole.
 ///
 /// Claims idle for longer than the grace period are aborted, and the next pass deletes their files. Errors: `NotFound`;
 /// `Unavailable`; `Corrupted` naming an unreadable manifest, whose references are unknown. Cancel safe: live objects
@@ -160,47 +154,35 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
     }
     let (bucket, id) = (&*namespace.shared.bucket, namespace.id());
     let mut pin = borrowed_objects(namespace, &state).await?;
-    let GcCandidates {
-        mut orphans,
-        uploads_by_claim,
-        iceberg_files,
-    } = list_unreferenced(namespace, &state, &pin).await?;
-    let mut n_kept: u64 = uploads_by_claim.values().map(|(_, objects)| objects).sum();
-    if !dry_run {
-        finish_log_cleanup(namespace, &state).await?;
-        abort_expired_claims(namespace, &state, &uploads_by_claim).await?;
+    let mut listing = OrphanListing::new(namespace, &state, &pin)?;
+    let mut report = GcReport::default();
+    let mut garbage = BTreeMap::new();
+    // Only garbage counts towards the limit, or else the files of snapshots and branches could hide all later files from every pass.
+    while !listing.is_complete() && (dry_run || garbage.len() < GARBAGE_PER_PASS) {
+        let mut orphans = listing.next_batch().await?;
+        if !dry_run {
+            finish_log_cleanup(namespace, &state).await?;
+            // Until the listing is complete, the newest upload of a claim may be missing.
+            if listing.is_complete() {
+                abort_expired_claims(namespace, &state, &listing.uploads_by_claim).await?;
+            }
+        }
+        exclude_needed(namespace, &state, &mut orphans, &mut report, dry_run).await?;
+        garbage.append(&mut orphans);
     }
-    let n_unreferenced = orphans.len();
-    exclude_snapshots(namespace, &state, &mut orphans).await?;
-    let mut n_held = (n_unreferenced - orphans.len()) as u64;
-    if !orphans.is_empty() {
-        let n_before = orphans.len();
-        let manifests = if dry_run {
-            manifests_to_keep(namespace, &state).await?
-        } else {
-            renew_manifests(namespace, &orphans).await?;
-            list_manifests(namespace).await?
-        };
-        exclude_referenced(namespace, manifests.clone(), &mut orphans).await?;
-        exclude_replayed(namespace, &state, &manifests, &mut orphans).await?;
-        n_kept += (n_before - orphans.len()) as u64;
-    }
-    n_held += pins::exclude(bucket, id, &mut orphans).await?.len() as u64;
+    let uploads = listing.uploads_by_claim.values();
+    report.kept += uploads.map(|(_, n_objects)| n_objects).sum::<u64>();
     let newest_view = namespace.view();
-    let iceberg_files = iceberg_files.into_iter();
+    let iceberg_files = listing.iceberg_files.into_iter();
     let released_files =
         iceberg_files.filter(|(manifest, ..)| newest_view.state.has_released(*manifest));
-    orphans.extend(released_files.map(|(_, key, bytes)| (key, bytes)));
+    garbage.extend(released_files.map(|(_, key, bytes)| (key, bytes)));
     let n_borrowed = pin.len();
-    orphans.retain(|key, _| !pin.remove(key));
-    let report = GcReport {
-        objects: orphans.len() as u64,
-        bytes: orphans.values().sum(),
-        kept: n_kept,
-        held: n_held,
-        released: (n_borrowed - pin.len()) as u64,
-        keys: orphans.into_keys().collect(),
-    };
+    garbage.retain(|key, _| !pin.remove(key));
+    report.objects = garbage.len() as u64;
+    report.bytes = garbage.values().sum();
+    report.released = (n_borrowed - pin.len()) as u64;
+    report.keys = garbage.into_keys().collect();
     if !dry_run {
         if report.objects + report.released > 0 {
             ensure_manifest(namespace, &state).await?;
@@ -217,60 +199,32 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
     Ok(report)
 }
 
-/// Lists the own and the `borrowed_keys` objects that `state` does not reference. `state` must have been read before the call.
-async fn list_unreferenced(
-    namespace: &Namespace,
+/// Removes from `orphans` the objects that a snapshot, a retained state or a branch needs, and counts them in `report`.
+async fn exclude_needed(
+    namespace: &Arc<Namespace>,
     state: &State,
-    borrowed_keys: &BTreeSet<String>,
-) -> Result<GcCandidates> {
-    let mut references = References::default();
-    references.add_state("the newest state", state)?;
-    let mut candidates = GcCandidates::default();
-    let unused_keys = borrowed_keys.iter().filter(|key| !references.contains(key));
-    candidates
-        .orphans
-        .extend(unused_keys.map(|key| (key.clone(), 0)));
-    for prefix in [
-        path::segment_prefix(namespace.id()),
-        path::deletions_prefix(namespace.id()),
-    ] {
-        let mut start_after: Option<String> = None;
-        while candidates.orphans.len() < OBJECTS_PER_PASS_MAX {
-            let bucket = &namespace.shared.bucket;
-            let listing = bucket.list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST));
-            let listing = listing.await?;
-            start_after = listing.last().map(|last_object| last_object.key.clone());
-            let is_last_page = listing.len() < KEYS_PER_REQUEST;
-            for object in listing {
-                if let Some(manifest) = path::parse_iceberg_file(namespace.id(), &object.key) {
-                    candidates
-                        .iceberg_files
-                        .push((manifest, object.key, object.size_bytes));
-                    continue;
-                }
-                match references.reachability(namespace.id(), state, &object.key) {
-                    Reachability::Orphan => {
-                        candidates.orphans.insert(object.key, object.size_bytes);
-                    }
-                    Reachability::Pending(claim) => {
-                        let new_uploads = (object.last_modified, 0);
-                        let uploads = candidates
-                            .uploads_by_claim
-                            .entry(claim)
-                            .or_insert(new_uploads);
-                        uploads.0 = uploads.0.max(object.last_modified);
-                        uploads.1 += 1;
-                    }
-                    Reachability::Referenced | Reachability::Newer | Reachability::Unrecognized => {
-                    }
-                }
-            }
-            if is_last_page {
-                break;
-            }
-        }
+    orphans: &mut BTreeMap<String, u64>,
+    report: &mut GcReport,
+    dry_run: bool,
+) -> Result<()> {
+    let n_unreferenced = orphans.len();
+    exclude_snapshots(namespace, state, orphans).await?;
+    report.held += (n_unreferenced - orphans.len()) as u64;
+    if !orphans.is_empty() {
+        let n_before = orphans.len();
+        let manifests = if dry_run {
+            manifests_to_keep(namespace, state).await?
+        } else {
+            renew_manifests(namespace, orphans).await?;
+            list_manifests(namespace).await?
+        };
+        exclude_referenced(namespace, manifests.clone(), orphans).await?;
+        exclude_replayed(namespace, state, &manifests, orphans).await?;
+        report.kept += (n_before - orphans.len()) as u64;
     }
-    Ok(candidates)
+    let pinned_keys = pins::exclude(&*namespace.shared.bucket, namespace.id(), orphans).await?;
+    report.held += pinned_keys.len() as u64;
+    Ok(())
 }
 
 /// Aborts claims with no upload within the grace period.

@@ -18,6 +18,7 @@ mod index_build;
 mod index_damage;
 mod job;
 mod manifests;
+mod orphans;
 mod replayed;
 mod segment_claims;
 mod snapshot;

@@ -82,21 +82,27 @@ async fn collect(
     dry_run: bool,
     total_report: &mut GcReport,
 ) -> Result<()> {
-    let report = engine.admin().collect(name, dry_run).await?;
+    let mut report = engine.admin().collect(name, dry_run).await?;
+    let mut n_objects = report.objects;
+    let mut n_bytes = report.bytes;
     if dry_run {
         for key in &report.keys {
             println!("{key}");
         }
+    } else {
+        while report.has_backlog() {
+            report = engine.admin().collect(name, false).await?;
+            n_objects += report.objects;
+            n_bytes += report.bytes;
+        }
     }
     println!(
-        "{name}: {} {} objects, {} bytes; {} kept",
+        "{name}: {} {n_objects} objects, {n_bytes} bytes; {} kept",
         delete_verb(dry_run),
-        report.objects,
-        report.bytes,
         report.kept + report.held
     );
-    total_report.objects += report.objects;
-    total_report.bytes += report.bytes;
+    total_report.objects += n_objects;
+    total_report.bytes += n_bytes;
     total_report.kept += report.kept;
     total_report.held += report.held;
     Ok(())

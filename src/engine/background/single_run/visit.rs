@@ -106,11 +106,15 @@ impl Run<'_> {
         if !self.jobs.shared.options.gc.enabled {
             return Some(());
         }
-        let handle = Arc::clone(namespace);
-        let collection = async move { maintain::collect(&handle, false).await };
-        let n_deleted = self.step(&namespace.name, collection).await?.objects;
-        self.report.lock().deleted_objects += n_deleted;
-        Some(())
+        loop {
+            let handle = Arc::clone(namespace);
+            let collection = async move { maintain::collect(&handle, false).await };
+            let pass = self.step(&namespace.name, collection).await?;
+            self.report.lock().deleted_objects += pass.objects;
+            if !pass.has_backlog() {
+                return Some(());
+            }
+        }
     }
 
     async fn back_up(&self, namespace: &Namespace) -> Option<()> {

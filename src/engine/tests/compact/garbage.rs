@@ -7,8 +7,9 @@ use crate::format::path;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::entry::Id16;
 use crate::maintain::{self, ClaimOutcome};
+use crate::manifest::pins;
 use crate::store::fault::FaultRates;
-use crate::types::WalSeq;
+use crate::types::{NamespaceId, WalSeq};
 
 async fn collect(engine: &Engine) -> GcReport {
     let collected = engine.admin().collect(&name(), false).await;
@@ -83,6 +84,60 @@ async fn gc_deletes_compaction_inputs_in_one_pass_and_results_are_unchanged() {
     assert_eq!(answers(&keeping(&bucket, 3, 0, 0).0).await, expected);
     let again = collect(&writer).await;
     assert_eq!(again, GcReport::default());
+}
+
+/// Stores 3,000 files under each of the first `n_claims` seqs, which sort before most other files. The files are orphans.
+async fn put_orphans(bucket: &Arc<dyn Bucket>, id: NamespaceId, n_claims: u64) -> Vec<String> {
+    let mut keys = Vec::new();
+    for claim in 1..=n_claims {
+        for n in 5_000..8_000 {
+            let key = path::segment_parquet(id, WalSeq(claim), n);
+            bucket.put(&key, "documents".into()).await.expect("a put");
+            keys.push(key);
+        }
+    }
+    keys
+}
+
+#[tokio::test]
+async fn gc_finds_the_garbage_behind_any_number_of_files_that_a_branch_holds() {
+    let bucket = memory();
+    let (writer, _) = keeping(&bucket, 1, 0, 0);
+    library(&writer).await;
+    let expected = answers(&writer).await;
+    let id = handle(&writer).await.id();
+    let held_keys = put_orphans(&bucket, id, 4).await;
+    let branch = NamespaceId(uuid::Uuid::from_u128(7));
+    let pin = pins::create(&*bucket, id, branch, held_keys.iter().cloned().collect());
+    pin.await.expect("a pin");
+    let replaced_keys = files_of(&*view(&writer).await);
+    writer.compact(&name(), false).await.expect("a merge");
+
+    let report = collect(&writer).await;
+    assert_eq!(report.held, held_keys.len() as u64);
+    assert!(replaced_keys.iter().all(|key| report.keys.contains(key)));
+    assert!(!report.has_backlog());
+    let n_files = count_of(&*bucket, "/seg/").await + count_of(&*bucket, "/dv/").await;
+    let n_live = view(&writer).await.state.objects().count();
+    assert_eq!(n_files, held_keys.len() + n_live);
+    assert_eq!(answers(&writer).await, expected);
+}
+
+#[tokio::test]
+async fn gc_pass_deletes_a_part_of_a_backlog_and_says_that_more_is_left() {
+    let bucket = memory();
+    let (writer, _) = keeping(&bucket, 1, 0, 0);
+    library(&writer).await;
+    collect(&writer).await;
+    let keys = put_orphans(&bucket, handle(&writer).await.id(), 5).await;
+    let dry_run = writer.admin().collect(&name(), true).await;
+    assert_eq!(dry_run.expect("a dry run").keys, keys);
+
+    let first = collect(&writer).await;
+    let second = collect(&writer).await;
+    assert_eq!((first.has_backlog(), second.has_backlog()), (true, false));
+    assert_eq!([first.keys, second.keys].concat(), keys);
+    only_needed(&bucket, &writer).await;
 }
 
 #[tokio::test]
