@@ -25,7 +25,7 @@ use self::measures::{Grades, Measures};
 use self::records::{comparable_id, id_text};
 pub use self::report::Report;
 use self::report::Run;
-use self::settings::Variant;
+use self::settings::{Variant, include_attribute};
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
@@ -197,10 +197,10 @@ async fn measure(
     let name = namespace.name();
     let attribute = args.document.as_deref().unwrap_or("id");
     let mut base_query = json!({"limit": args.depth});
-    if attribute != "id" {
+    // Without fusion, the server cannot limit the rows of a document across queries. `ranking` drops the repeated documents.
+    if attribute != "id" && !setting.reranks_several_queries() {
         base_query["limit"] =
             json!({"total": args.depth, "per": {"attributes": [attribute], "limit": 1}});
-        base_query["include_attributes"] = json!([attribute]);
     }
     if setting.uses_search_box() {
         let schema = namespace.schema().await?;
@@ -209,7 +209,7 @@ async fn measure(
     let base_query = &base_query;
     let answers = stream::iter(questions).map(|question| async move {
         let mut query = setting.apply(base_query.clone(), &question.text);
-        move_attributes_into_queries(&mut query);
+        include_attribute(&mut query, attribute);
         let response = namespace.query(&query).await;
         let response =
             response.map_err(|error| error.within(&format!("question `{:.64}`", question.id)))?;
@@ -240,23 +240,6 @@ async fn measure(
     Ok(pairs()
         .map(|(ranking, question)| Measures::new(ranking, &question.grades, args.cutoff.into()))
         .collect())
-}
-
-/// Several queries each name their own attributes.
-fn move_attributes_into_queries(body: &mut Value) {
-    if body["queries"].is_array() && body["include_attributes"].is_array() {
-        let attributes = body["include_attributes"].take();
-        let queries = body["queries"]
-            .as_array_mut()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_object_mut);
-        for query in queries {
-            query
-                .entry("include_attributes")
-                .or_insert(attributes.clone());
-        }
-    }
 }
 
 /// The documents of a response, each once.

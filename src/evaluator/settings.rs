@@ -73,6 +73,12 @@ impl Variant {
                 .any(|name| self.fields.contains_key(*name))
     }
 
+    /// Whether a model ranks the rows of several queries, in place of a fusion.
+    pub(super) fn reranks_several_queries(&self) -> bool {
+        let reranker = self.fields.get("rerank_by");
+        self.fields.contains_key("queries") && reranker.is_some_and(Value::is_object)
+    }
+
     /// Adds the fields to `query`, which has the default `search` if the setting uses one.
     pub(super) fn apply(&self, mut query: Value, question: &str) -> Value {
         if self.uses_search_box() {
@@ -88,6 +94,32 @@ impl Variant {
             }
         }
         query
+    }
+}
+
+/// Makes each query in `body` return `attribute`, besides the attributes that the setting asks for.
+pub(super) fn include_attribute(body: &mut Value, attribute: &str) {
+    const INCLUDE: &str = "include_attributes";
+    if body["queries"].is_array() {
+        // Several queries each name their own attributes.
+        let shared_attributes = body.as_object_mut().and_then(|body| body.remove(INCLUDE));
+        let queries = body["queries"].as_array_mut().into_iter().flatten();
+        for query in queries.filter(|query| query.is_object()) {
+            if let Some(attributes) = shared_attributes.as_ref()
+                && query[INCLUDE].is_null()
+            {
+                query[INCLUDE] = attributes.clone();
+            }
+            include_attribute(query, attribute);
+        }
+    } else if attribute != "id" && body["exclude_attributes"].is_null() {
+        match &mut body[INCLUDE] {
+            Value::Array(names) if names.iter().all(|name| name != attribute) => {
+                names.push(attribute.into());
+            }
+            none @ (Value::Null | Value::Bool(false)) => *none = vec![attribute].into(),
+            _ => {}
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::files::folder;
 use super::{done, run};
+use crate::models::mock::{KEY, Provider};
 
 fn lines(rows: impl IntoIterator<Item = Value>) -> String {
     rows.into_iter().map(|row| format!("{row}\n")).collect()
@@ -59,6 +60,54 @@ fn import_chooses_the_language_of_each_attribute_says_so_and_keeps_every_word_se
             Some(&json!(id)),
             "{text}"
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evaluate_judges_the_files_of_chunks_under_every_form_of_setting() {
+    let provider = Provider::start().await;
+    let chunks = [(1, "a.md"), (2, "a.md"), (3, "b.md")];
+    let chunks = chunks.map(|(id, file)| {
+        let text = if file == "a.md" { "wing lift" } else { "wing" };
+        json!({"id": id, "text": text, "file": file})
+    });
+    let config = format!(
+        "[[models]]\nname = \"ranker\"\napi = \"cohere\"\nurl = \"{}/v2\"\napi_key = \"{KEY}\"\n",
+        provider.url
+    );
+    let dir = folder(&[
+        ("chunks.ndjson", lines(chunks).as_bytes()),
+        ("topics.txt", b"<top>\n<num> 1\n<title> wing lift\n</top>\n"),
+        ("files.qrels", b"1 0 b.md 1\n"),
+        ("config/elacsym.toml", config.as_bytes()),
+    ]);
+    let dir = dir.path();
+    let schema = r#"{"text": {"type": "string", "full_text_search": true}}"#;
+    done(
+        dir,
+        &["import", "-n", "t", "chunks.ndjson", "--schema", schema],
+    );
+
+    let words = json!(["text", "BM25", "$question"]);
+    let plain = json!({"rank_by": words, "limit": 10});
+    let with_text = json!({"rank_by": words, "limit": 10, "include_attributes": ["text"]});
+    let model = json!({"model": "ranker", "attribute": "text", "query": "$question"});
+    for setting in [
+        json!({"rank_by": words}),
+        json!({"rank_by": words, "include_attributes": true}),
+        json!({"rank_by": words, "exclude_attributes": ["text"]}),
+        json!({"rank_by": words, "include_attributes": ["text"], "rerank_by": model}),
+        json!({"queries": [plain, with_text], "rerank_by": ["RRF"]}),
+        json!({"queries": [with_text, with_text], "rerank_by": model}),
+        json!({"queries": [plain, plain], "include_attributes": ["text"], "rerank_by": model}),
+    ] {
+        let setting = setting.to_string();
+        let evaluate = ["evaluate", "t", "topics.txt", "files.qrels", "--json"];
+        let options = ["--document", "file", "--setting", &setting];
+        let report = done(dir, &[&evaluate[..], &options].concat());
+        let report: Value = serde_json::from_str(&report).expect("JSON");
+        // The judged file is the second file, and the third chunk.
+        assert_eq!(report["settings"][0]["mrr"], 0.5, "{setting}: {report}");
     }
 }
 
