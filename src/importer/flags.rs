@@ -123,6 +123,29 @@ pub(super) fn check_effects(args: &ImportArgs, inputs: &[Input], has_texts: bool
     Ok(())
 }
 
+/// Checks that `--embed` names no column that is renamed or dropped, or else no text would be embedded. Errors: `InvalidRequest`.
+pub(super) fn check_embedded_column(args: &ImportArgs) -> Result<()> {
+    let Some(column) = &args.embed else {
+        return Ok(());
+    };
+    let maps = args.tables.map.iter();
+    let mut renames = maps.filter_map(|text| text.split_once('='));
+    if renames.clone().any(|(_, new)| new == column) {
+        return Ok(());
+    }
+    if let Some((_, new)) = renames.rfind(|(old, _)| old == column) {
+        return Err(Error::invalid(format!(
+            "--embed names the column `{column}`, which --map renames: pass --embed {new}"
+        )));
+    }
+    if args.exclude.contains(column) {
+        return Err(Error::invalid(format!(
+            "--embed names the column `{column}`, which --exclude drops: a text must be stored to be embedded"
+        )));
+    }
+    Ok(())
+}
+
 /// Checks that `--column` asks for no text in an attribute of another type, nor the reverse: the attribute would decide.
 ///
 /// Errors: `InvalidRequest`.

@@ -130,6 +130,9 @@ impl<'a> Import<'a> {
         let inputs = find_inputs(context, &tables).await?;
         let has_texts = text_files.is_requested();
         flags::check_effects(args, &inputs, has_texts)?;
+        if !has_texts {
+            flags::check_embedded_column(args)?;
+        }
         let schema = match stored_schema(context.client, name).await {
             // A load has retries of its own. Documents need the schema to replace their chunks.
             Err(_) if !has_texts => Some(Value::Null),

@@ -120,6 +120,32 @@ async fn second_import_changes_only_the_files_that_changed_and_embeds_only_new_c
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn renamed_column_is_embedded_by_its_new_name_and_its_old_name_is_refused() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let provider = Provider::start().await;
+    configure(dir, &provider);
+    write(dir, "books.csv", "id,title\n1,Emma\n2,Kim\n");
+    let import = ["import", "books.csv", "-n", "books", "--embed"];
+    for (more, part) in [
+        (["title", "--map", "title=name"], "pass --embed name"),
+        (["title", "--exclude", "title"], "--exclude drops"),
+    ] {
+        let output = run(dir, &[&import[..], &more].concat());
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && message.contains(part),
+            "{more:?}: {message}"
+        );
+    }
+    done(
+        dir,
+        &[&import[..], &["name", "--map", "title=name"]].concat(),
+    );
+    assert_eq!(provider.take_texts(), ["Emma", "Kim"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn table_beside_its_readme_is_embedded_by_its_column() {
     let (dir, provider) = (
         tempfile::tempdir().expect("a folder"),
