@@ -40,10 +40,11 @@ def headline(figures: Figures) -> list[str]:
             lines.append([label, f"{milliseconds(one.cpu_seconds)} ms", relative(one)])
     if contenders := operation_tables.contenders(figures):
         own, peer = contenders
-        label = f"p99 of vector queries beside writes, among {figures.sizes.peer_rows:,} rows"
+        # Not the p99 at a fixed rate: if the peer cannot keep up, its p99 only says how long its queue has grown.
+        label = f"Vector queries a second beside writes, among {figures.sizes.peer_rows:,} rows"
         label += f", at a recall of {recall_text(own.recall)}"
-        ratio = f"{own.p99_ms / peer.p99_ms:.2f} times {peer.name}{other_recall(False, peer.recall)}"
-        lines.append([label, f"{operation_tables.ms(own.p99_ms)} ms", ratio])
+        ratio = f"{own.most_queries / peer.most_queries:.0f} times {peer.name}{other_recall(False, peer.recall)}"
+        lines.append([label, f"{own.most_queries:,.0f}", ratio])
     return [table(["Warm server", "Elacsym", "Relative to a peer"], lines)]
 
 
