@@ -39,7 +39,7 @@ const EFFECTS: &[(&str, &[&str], &str)] = &[
     ("--id k", &[TABLE, JSON], "--map id="),
     ("--vector v", &[TABLE, JSON], r#""vector":[1.0,2.0]"#),
     ("--map k=key", &[TABLE, JSON], r#""key":"x""#),
-    ("--exclude t", &[TEXT, TABLE, JSON], "no column `t`"),
+    ("--exclude t", &[TEXT, TABLE, JSON], "`t`, which --exclude drops"),
     ("--number-rows", &[TABLE, JSON], "1 rows"),
     ("--json-column j", &[TABLE, JSON], r#""j":{"a":true}"#),
     ("--long-text unfilter", &[TABLE, JSON], "1 rows"),
