@@ -40,6 +40,7 @@ const EFFECTS: &[(&str, &[&str], &str)] = &[
     ("--vector v", &[TABLE, JSON], r#""vector":[1.0,2.0]"#),
     ("--map k=key", &[TABLE, JSON], r#""key":"x""#),
     ("--exclude t", &[TEXT, TABLE, JSON], "`t`, which --exclude drops"),
+    ("--exclude j --json-column j", &[TABLE, JSON], "no column `j`"),
     ("--number-rows", &[TABLE, JSON], "1 rows"),
     ("--json-column j", &[TABLE, JSON], r#""j":{"a":true}"#),
     ("--long-text unfilter", &[TABLE, JSON], "1 rows"),
