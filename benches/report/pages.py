@@ -43,8 +43,10 @@ def headline(figures: Figures) -> list[str]:
         # Not the p99 at a fixed rate: if the peer cannot keep up, its p99 only says how long its queue has grown.
         label = f"Vector queries a second beside writes, among {figures.sizes.peer_rows:,} rows"
         label += f", at a recall of {recall_text(own.recall)}"
-        ratio = f"{own.most_queries / peer.most_queries:.0f} times {peer.name}{other_recall(False, peer.recall)}"
-        lines.append([label, f"{own.most_queries:,.0f}", ratio])
+        ratio = own.most_queries / peer.most_queries
+        decimals = 0 if ratio >= 10 else 2
+        comparison = f"{ratio:.{decimals}f} times {peer.name}{other_recall(False, peer.recall)}"
+        lines.append([label, f"{own.most_queries:,.0f}", comparison])
     return [table(["Warm server", "Elacsym", "Relative to a peer"], lines)]
 
 
