@@ -159,17 +159,6 @@ impl Session<'_> {
             .metrics
             .rows_set_aside
             .inc_by(batch.set_aside.len() as u64);
-        for row in &batch.set_aside {
-            follower.say(format_args!("set aside the row {row}"));
-        }
-        let mapping = &self.source.mapping;
-        if batch
-            .rows
-            .iter()
-            .any(|(key, version)| version.is_some() && mapping.hides_key(key))
-        {
-            follower.say_once(notes::HIDDEN_ID.to_owned());
-        }
         Ok(())
     }
 
@@ -185,6 +174,7 @@ impl Session<'_> {
         let n_set_aside = self.cursor.rows_set_aside;
         let mut n_retries = 0;
         let mut told_texts = body::LongTexts::new();
+        let mut n_told_rows = 0;
         self.cursor.retained_wal_bytes = status.retained_bytes();
         loop {
             self.cursor.rows_set_aside = n_set_aside + batch.set_aside.len() as u64;
@@ -195,7 +185,15 @@ impl Session<'_> {
                 .or(self.cursor.last_set_aside.take());
             let long_texts = self.replica.long_filterable_texts(mapping, batch);
             let long_texts = patiently(follower, database, long_texts).await?;
-            // The note comes first, since the response to the write may be lost.
+            // The notes come first: if the response to the write is lost, no follower sees these rows again.
+            for row in &batch.set_aside[n_told_rows..] {
+                follower.say(format_args!("set aside the row {row}"));
+            }
+            n_told_rows = batch.set_aside.len();
+            let mut rows = batch.rows.iter();
+            if rows.any(|(key, version)| version.is_some() && mapping.hides_key(key)) {
+                follower.say_once(notes::HIDDEN_ID.to_owned());
+            }
             for (place, key) in &long_texts {
                 if told_texts.insert(*place, key.clone()).is_none() {
                     let note = notes::long_text(&follower.plan, &mapping.attributes[*place], key);

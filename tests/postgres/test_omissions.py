@@ -1,6 +1,11 @@
 """What the table shows is in the namespace, or the follower and `--verify` tell the difference."""
 
+import contextlib
 import json
+import select
+import socket
+import socketserver
+import threading
 
 import pytest
 from processes import eventually
@@ -211,6 +216,51 @@ def test_long_text_that_ends_filters_is_told_with_a_way_out_that_works(rig):
         body, path = notes[-1].split("POST ")[1].split(" to ")
         rig.server.post(path, json.loads(body))
         assert rig.query(**query)["rows"] == [{"id": 1}]
+
+
+@contextlib.contextmanager
+def relay_that_withholds_a_response(address, marker):
+    """Yields a URL, and an event that is set once the server has answered a request that contains the marker."""
+    host, port = address.split(":")
+    answered = threading.Event()
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            sent = b""
+            with socket.create_connection((host, int(port))) as server, contextlib.suppress(ConnectionError):
+                while data := (source := select.select([self.request, server], [], [])[0][0]).recv(65_536):
+                    if source is self.request:
+                        sent += data
+                        server.sendall(data)
+                    elif marker in sent:
+                        answered.set()
+                    else:
+                        self.request.sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        relay.daemon_threads = True
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{relay.server_address[1]}", answered
+        relay.shutdown()
+
+
+@pytest.mark.quick
+def test_omissions_are_told_although_the_follower_is_killed_before_the_response_to_its_commit(rig):
+    rig.sql("create table items (id text primary key, counts int[], title text)")
+    rig.sql("insert into items values ('first', '{1}', 'a')")
+    with relay_that_withholds_a_response(rig.address, b"last commit") as (url, answered):
+        follower = rig.processes.start([word.replace(rig.server.url, url) for word in map(str, rig.command())])
+        await_line(follower, "following")
+        assert "ends in a hash" not in follower.log.read_text()
+        rig.sql(
+            "insert into items values ('invalid', '{NULL}', 'b'), (repeat('k', 65), '{}', 'last commit'),"
+            " ('long', '{}', repeat('x', 5000))"
+        )
+        assert answered.wait(60)
+        kill(follower)
+    assert rig.cursor()["rows_set_aside"] == 1
+    for note in ("set aside the row (invalid)", "ends in a hash", "the row (long) has a text above 4096 bytes"):
+        assert follower.log.read_text().count(note) == 1
 
 
 def test_verify_gives_the_reason_of_the_server_and_changes_nothing(rig):
