@@ -5,7 +5,7 @@
 #   docker run -p 127.0.0.1:3000:3000 -p 127.0.0.1:50051:50051 \
 #       -e ELACSYM_AUTH__KEY_DIGESTS="$(printf %s KEY | sha256sum | cut -d' ' -f1)" elacsym
 
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 WORKDIR /src
 COPY . .
 # Linked statically, so that the image needs no C library.

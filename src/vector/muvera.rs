@@ -137,7 +137,9 @@ impl Encoder {
             }
         }
         for (bucket, unit_sum) in encoding
-            .chunks_exact_mut(BUCKET_DIMS)
+            .as_chunks_mut::<BUCKET_DIMS>()
+            .0
+            .iter_mut()
             .zip(unit_sums.chunks_exact(self.dims))
         {
             divide(bucket, norm(unit_sum), 1e-2);

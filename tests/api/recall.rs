@@ -205,7 +205,7 @@ async fn recall_holds_despite_vectors_with_outlier_norms() {
         for (name, change) in changes {
             let vectors = mixture::clustered(ROWS + QUERIES, DIMS, 3);
             let mut sample = Sample::new(metric, DIMS, vectors);
-            let rows = sample.vectors.chunks_exact_mut(DIMS);
+            let rows = sample.vectors.as_chunks_mut::<DIMS>().0.iter_mut();
             rows.enumerate()
                 .for_each(|(row, vector)| change(row, vector));
             let app = app(&[]).await;

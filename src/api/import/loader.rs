@@ -367,7 +367,7 @@ fn key_material(load_key: &[u8], piece: u64, places: &[u64]) -> Vec<u8> {
     load_key
         .iter()
         .copied()
-        .chain([b'/'])
+        .chain(*b"/")
         .chain(key_words)
         .collect()
 }

@@ -106,7 +106,7 @@ impl CharFilter {
         let special_bytes = match analysis.language {
             _ if !folds_letters => [0xff; 2],
             Language::French | Language::Italian => [b'\'', 0xff],
-            Language::Turkish => [b'\'', b'I'],
+            Language::Turkish => *b"'I",
             _ => [0xff; 2],
         };
         Self {

@@ -350,6 +350,7 @@ fn upper_and_lower_case_of_every_letter_match_after_analysis() {
             analyzer.each_token(text, &mut |token| found.push(token.to_owned()));
             found
         };
+        let mut n_compared = 0;
         for letter in (char::MIN..=char::MAX).filter(|letter| letter.is_alphabetic()) {
             let upper: String = letter.to_uppercase().collect();
             let lower: String = letter.to_lowercase().collect();
@@ -358,11 +359,17 @@ fn upper_and_lower_case_of_every_letter_match_after_analysis() {
             }
             let [letter, upper, lower] =
                 [letter.to_string(), upper, lower].map(|letters| cut(&format!("x{letters}x")));
+            // The compiler may know letters that are newer than the tokenizer's tables, in which such letters separate words.
+            if [&letter, &upper, &lower].contains(&&vec!["x".to_owned(); 2]) {
+                continue;
+            }
             assert!(
                 letter == upper && letter == lower,
                 "{letter:?} {upper:?} {lower:?}"
             );
+            n_compared += 1;
         }
+        assert_eq!(n_compared, 3_037, "the letters with case in Unicode 17");
     }
 }
 

@@ -52,7 +52,7 @@ fn error_field(body: &[u8], tag: u8) -> Option<Cow<'_, str>> {
 
 fn refusal(body: &[u8]) -> Error {
     let field = |tag: u8| error_field(body, tag);
-    let parts = Vec::from_iter([b'M', b'D', b'H'].into_iter().filter_map(field));
+    let parts = Vec::from_iter(b"MDH".iter().copied().filter_map(field));
     let message = format!("PostgreSQL: {}", parts.join(": "));
     let state = field(b'C').unwrap_or_default();
     if LASTING_STATES

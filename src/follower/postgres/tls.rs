@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use elacsym_store::store::cloud::tls_provider;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -154,7 +155,7 @@ pub(super) struct Channel {
 impl Handshake {
     /// Reads the files anew, since certificates are renewed while a follower runs. Errors: `InvalidRequest`.
     pub(super) fn prepare(options: &TlsOptions, host: &Host) -> Result<Self> {
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = tls_provider();
         let verifier = Verifier {
             trusted: read_authorities(options)?,
             host: (options.mode == TlsMode::VerifyFull).then(|| host.name.clone()),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -72,10 +72,7 @@ impl Tls {
         let files = Files::read(&self.settings)
             .await?
             .ok_or_else(|| Error::internal("TLS has no files"))?;
-        let (chain, provider) = (
-            certificates("tls.cert", &files.cert)?,
-            rustls::crypto::ring::default_provider(),
-        );
+        let (chain, provider) = (certificates("tls.cert", &files.cert)?, tls_provider());
         let verifier =
             SameCertificate(chain[0].clone(), provider.signature_verification_algorithms);
         let key = files.private_key()?;
@@ -135,7 +132,7 @@ impl Files {
     }
 
     fn config(&self) -> Result<Arc<ServerConfig>> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(tls_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions();
         let builder = builder
@@ -225,6 +222,14 @@ async fn read(setting: &str, path: &Option<String>) -> Result<Option<Vec<u8>>> {
         invalid_setting(setting, &format!("names `{path}`, which cannot be read"))
             .with_source(error)
     })
+}
+
+#[expect(
+    deprecated,
+    reason = "the provider with post-quantum key exchange is a second, large library of cryptography"
+)]
+fn tls_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 fn certificates(setting: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {

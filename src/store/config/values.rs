@@ -138,8 +138,7 @@ fn decode_hex(digits: &str) -> Option<[u8; 32]> {
     if digits.len() != 2 * bytes.len() {
         return None;
     }
-    for (byte, pair) in bytes.iter_mut().zip(digits.as_bytes().chunks_exact(2)) {
-        let [high, low] = pair else { return None };
+    for (byte, [high, low]) in bytes.iter_mut().zip(digits.as_bytes().as_chunks::<2>().0) {
         *byte = u8::try_from(nibble(*high)? << 4 | nibble(*low)?).ok()?;
     }
     Some(bytes)

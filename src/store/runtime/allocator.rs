@@ -150,7 +150,7 @@ pub fn purge() {
 pub fn is_from_mimalloc(block: *mut u8) -> bool {
     let address = block.cast_const().cast();
     // SAFETY: looks any address up in a table, and reads nothing at it.
-    unsafe { libmimalloc_sys::mi_is_in_heap_region(address) }
+    unsafe { libmimalloc_sys::mi_any_heap_contains(address) }
 }
 
 /// Moves a randomly accessed array into transparent huge pages to avoid most TLB misses. Best effort; as slow as a copy.

@@ -89,7 +89,7 @@ impl RetryQuota {
         let deduct = |credit: u32| credit.checked_sub(SUCCESSES_PER_RETRY);
         let update_result = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, deduct);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, deduct);
         update_result.is_ok()
     }
 }

@@ -213,7 +213,7 @@ async fn undo_takes_back_the_writes_that_backfills_have_touched() {
             .ok(
                 "POST",
                 "undo",
-                undo(&before, Some(&last).filter(|_| !selects_backfills)),
+                undo(&before, (!selects_backfills).then_some(&last)),
             )
             .await;
         assert_includes(

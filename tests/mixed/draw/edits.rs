@@ -62,7 +62,8 @@ impl Draw<'_> {
             let expiry = self.expiry();
             (EXPIRES_AT, self.random.pick(&[Some(expiry), None]))
         } else {
-            let value = Some(self.value()).filter(|_| self.random.below(8) > 0);
+            let value = self.value();
+            let value = (self.random.below(8) > 0).then_some(value);
             let names = ["a", "a", "b", "b", DROPPED, TEXT, TEXT];
             let n_names = if self.workload.features.has_texts {
                 7

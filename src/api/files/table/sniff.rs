@@ -5,7 +5,7 @@ use super::quotes::QuoteStyle;
 use super::rows::{Dialect, SAMPLE_ROWS, parse_rows, usual_width};
 use super::single_column::{NO_SEPARATOR, is_single_column};
 
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Bytes sampled to detect the separator.
 const SAMPLE_BYTES: usize = 64 << 10;
 

@@ -103,7 +103,7 @@ fn apply_update(
         EmbeddingUpdate::Remove => {}
     }
     if let Some(attribute) = schema.attributes.get_mut(target) {
-        attribute.embedding = Some(embedding).filter(|_| *update != EmbeddingUpdate::Remove);
+        attribute.embedding = (*update != EmbeddingUpdate::Remove).then_some(embedding);
     }
     Ok(())
 }

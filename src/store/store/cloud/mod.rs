@@ -126,6 +126,15 @@ pub fn provide_tls() {
     static ONCE: std::sync::Once = std::sync::Once::new();
     ONCE.call_once(|| {
         // An error means that a provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = tls_provider().install_default();
     });
+}
+
+/// The cryptography of every TLS connection.
+#[expect(
+    deprecated,
+    reason = "the provider with post-quantum key exchange is a second, large library of cryptography"
+)]
+pub fn tls_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

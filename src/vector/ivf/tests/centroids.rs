@@ -15,10 +15,12 @@ fn errors(tree: &Tree, rows: &[f32]) -> (f32, f32) {
     let mut assignments = Vec::new();
     tree.assign(rows, &mut assignments);
     let (mut tree_error, mut min_error) = (0.0, 0.0);
-    for (row, cluster) in rows.chunks_exact(DIMS).zip(&assignments) {
+    for (row, cluster) in rows.as_chunks::<DIMS>().0.iter().zip(&assignments) {
         let distances = tree
             .centroids()
-            .chunks_exact(DIMS)
+            .as_chunks::<DIMS>()
+            .0
+            .iter()
             .map(|centroid| distance(row, centroid));
         let distances: Vec<f32> = distances.collect();
         tree_error += distances[*cluster as usize];

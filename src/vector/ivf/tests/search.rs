@@ -217,7 +217,9 @@ fn search_of_clustered_data_has_high_recall_under_every_metric() {
         } = sample(metric);
         assert!(test_index.clusters.len() > 40);
         let sum: f64 = queries
-            .chunks_exact(DIMS)
+            .as_chunks::<DIMS>()
+            .0
+            .iter()
             .map(|query| recall(test_index, vectors, query, 10, None))
             .sum();
         assert!(sum / 50.0 > 0.97, "{metric:?}: {}", sum / 50.0);
@@ -238,7 +240,7 @@ fn filtered_search_returns_enough_matches_with_high_recall_at_any_selectivity() 
             .map(|word| word.count_ones() as usize)
             .sum();
         let mut sum = 0.0;
-        for query in queries.chunks_exact(DIMS).take(20) {
+        for query in queries.as_chunks::<DIMS>().0.iter().take(20) {
             let candidates = search(&[test_index], query, 25, Some(&filter));
             assert!(candidates.len() >= matching.min(25), "one in {one_in}");
             assert!(
@@ -266,7 +268,7 @@ fn search_across_indexes_with_different_means_keeps_recall() {
             .map(|index_vectors| build_index(metric, index_vectors, DIMS));
         assert!(indexes[0].space.mean() != indexes[1].space.mean());
         let mut hits = 0;
-        for query in queries.chunks_exact(DIMS).take(20) {
+        for query in queries.as_chunks::<DIMS>().0.iter().take(20) {
             let mut expected = search(&[whole], query, 20, None);
             expected.truncate(10);
             let candidates = search(&[&indexes[0], &indexes[1]], query, 20, None);
@@ -291,7 +293,7 @@ fn index_on_reused_centroids_keeps_recall_beside_one_enormous_vector() {
         queries,
         test_index: whole,
     } = sample(EuclideanSquared);
-    let half = vectors.chunks_exact(DIMS).step_by(2).flatten();
+    let half = vectors.as_chunks::<DIMS>().0.iter().step_by(2).flatten();
     let mut half: Vec<f32> = half.copied().collect();
     half[..DIMS].iter_mut().for_each(|x| *x *= 1e6);
     let test_index = build_index_with(
@@ -302,7 +304,9 @@ fn index_on_reused_centroids_keeps_recall_beside_one_enormous_vector() {
         DIMS,
     );
     let recalls = queries
-        .chunks_exact(DIMS)
+        .as_chunks::<DIMS>()
+        .0
+        .iter()
         .take(20)
         .map(|query| recall(&test_index, &half, query, 10, None));
     let mean = recalls.sum::<f64>() / 20.0;
@@ -314,7 +318,7 @@ fn index_on_reused_centroids_keeps_recall_beside_one_enormous_vector() {
 fn search_across_indexes_finds_rows_of_a_single_wide_cluster() {
     let vectors = clumps(2 * ROWS, DIMS, 5, 3);
     let mut vector_sets = [const { Vec::new() }; 3];
-    for (row, vector) in vectors.chunks_exact(DIMS).enumerate() {
+    for (row, vector) in vectors.as_chunks::<DIMS>().0.iter().enumerate() {
         let set_index = if row % 1_000 == 0 { 2 } else { row % 2 };
         vector_sets[set_index].extend_from_slice(vector);
     }
@@ -322,7 +326,7 @@ fn search_across_indexes_finds_rows_of_a_single_wide_cluster() {
         .each_ref()
         .map(|vectors| build_index(EuclideanSquared, vectors, DIMS));
     assert_eq!(small_index.clusters.len(), 1);
-    for (query, row) in vector_sets[2].chunks_exact(DIMS).zip(0..) {
+    for (query, row) in vector_sets[2].as_chunks::<DIMS>().0.iter().zip(0..) {
         let candidates = search(&[even_index, odd_index, small_index], query, 10, None);
         assert_eq!((candidates[0].index, candidates[0].row), (2, row));
     }
@@ -396,7 +400,9 @@ fn search_probes_most_clusters_on_noise_and_few_on_clustered_data() {
     let mut hasty_search = Search::new(vec![target], 10);
     assert!(hasty_search.clusters().unwrap().len() < test_index.clusters.len() / 2);
     let recalls = queries
-        .chunks_exact(DIMS)
+        .as_chunks::<DIMS>()
+        .0
+        .iter()
         .map(|query| recall(&test_index, &noise, query, 10, None));
     let mean = recalls.sum::<f64>() / 20.0;
     assert!(mean > 0.94, "{mean}");
@@ -445,7 +451,7 @@ fn bound_of_each_cluster_is_below_the_distances_of_its_rows() {
             test_index,
             ..
         } = sample(metric);
-        for query in queries.chunks_exact(DIMS).take(5) {
+        for query in queries.as_chunks::<DIMS>().0.iter().take(5) {
             let target = search_target(test_index, query, ROWS);
             let mut search = Search::new(vec![target.clone()], 100);
             for probe in search.clusters().unwrap() {

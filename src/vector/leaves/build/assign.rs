@@ -82,7 +82,7 @@ impl Assignment {
         };
         let mut candidates: Vec<(f32, usize)> = (1..probes.len()).map(with_loss).collect();
         let primary_loss = with_loss(0).0.max(f32::MIN_POSITIVE);
-        for number in 0..MAX_SPILLS {
+        for spill in &mut assignment.spills {
             for (loss, position) in &mut candidates {
                 let centroids_distance =
                     distance_squared(centroid(*position).0, centroid(previous).0);
@@ -98,7 +98,7 @@ impl Assignment {
             (loss, previous) = candidates.swap_remove(best_position);
             // A spill pays if it is nearly as good as the primary leaf, and the more the worse that is.
             let cost = loss / primary_loss / primary_loss.sqrt();
-            assignment.spills[number] = Spill::new(probes[previous].leaf, cost);
+            *spill = Spill::new(probes[previous].leaf, cost);
         }
         assignment
     }

@@ -67,7 +67,7 @@ fn hits_give_the_result_of_their_leaves_under_any_filter_however_early_they_were
         [(|_| true, 0), (|_| true, 40), (|leaf| leaf % 3 > 0, 7)];
     for metric in [Cosine, DotProduct, EuclideanSquared] {
         let index = TestIndex::new(metric, clumps(ROWS, DIMS, 1), DIMS);
-        for query in clumps(8, DIMS, 2).chunks_exact(DIMS) {
+        for query in clumps(8, DIMS, 2).as_chunks::<DIMS>().0 {
             for (filter, is_match) in filters.into_iter().enumerate() {
                 let (expected, _) = search(&index, query, is_match, |_| false, 0);
                 for (is_remote, n_ahead) in remote_leaves {
@@ -84,7 +84,7 @@ fn most_scanned_codes_are_no_hits() {
     let index = TestIndex::new(Cosine, texts(ROWS, DIMS, 6, 1), DIMS);
     let mut n_codes = 0;
     let mut n_hits = 0;
-    for query in texts(20, DIMS, 6, 2).chunks_exact(DIMS) {
+    for query in texts(20, DIMS, 6, 2).as_chunks::<DIMS>().0 {
         let (outcome, n_bytes) = search(&index, query, |_| true, |_| true, 0);
         n_codes += outcome.n_codes as usize;
         n_hits += n_bytes / 12;

@@ -41,11 +41,11 @@ fn search(
 
 fn recall(indexes: &[TestIndex], queries: &[f32], is_match: impl Fn(usize, u32) -> bool) -> f64 {
     let mut n_found = 0;
-    for query in queries.chunks_exact(DIMS) {
+    for query in queries.as_chunks::<DIMS>().0 {
         let prepared = PreparedQuery::new(indexes[0].options.metric, query);
         let mut nearest = TopK::new(10);
         for (position, index) in indexes.iter().enumerate() {
-            for (ordinal, vector) in index.vectors.chunks_exact(DIMS).enumerate() {
+            for (ordinal, vector) in index.vectors.as_chunks::<DIMS>().0.iter().enumerate() {
                 if is_match(position, row_number(ordinal)) {
                     let distance = prepared.finite_distance(vector);
                     nearest.push(distance, (position, row_number(ordinal)));
@@ -69,7 +69,7 @@ fn joint_search_keeps_its_recall_and_costs_less_than_a_search_of_each_index() {
     ];
     assert!(recalls.iter().all(|recall| *recall >= 0.975), "{recalls:?}");
     let cost = |indexes: &[TestIndex]| {
-        let searches = queries.chunks_exact(DIMS);
+        let searches = queries.as_chunks::<DIMS>().0.iter();
         let searches = searches.map(|query| search(indexes, query, |_, _| true));
         searches.fold((0, 0), |(rows, leaves), (candidates, n_probes)| {
             (rows + candidates.len(), leaves + n_probes)

@@ -116,7 +116,7 @@ fn search_returns_every_match_if_there_are_fewer_than_k() {
 
 #[test]
 fn read_ahead_predicts_later_probes_and_changes_no_result() {
-    for query in texts(20, DIMS, 2, 2).chunks_exact(DIMS) {
+    for query in texts(20, DIMS, 2, 2).as_chunks::<DIMS>().0 {
         let mut search = JointSearch::new(vec![TEXTS.tree()], query, 10, DEFAULT_MISS_RATE);
         let (upcoming, mut probed) = (search.upcoming(0, usize::MAX), Vec::new());
         while let Some(round) = search.next_round() {

@@ -20,7 +20,7 @@ fn wide_clusters_rank_behind_their_centroids_under_cosine_only() {
         let clusters = &test_index.clusters;
         assert!(clusters.len() > 64, "more than one block of centroids");
         let (mut n_expected_found, mut n_overtaken) = (0, 0);
-        for vector in vectors.chunks_exact(DIMS).step_by(ROWS / 20) {
+        for vector in vectors.as_chunks::<DIMS>().0.iter().step_by(ROWS / 20) {
             let query = CodeQuery::new(&test_index.space, vector);
             let distance = |cluster| distance_squared(query.placed(), clusters.centroid(cluster));
             let key = |cluster: usize| {

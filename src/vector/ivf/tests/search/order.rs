@@ -5,10 +5,10 @@ use super::*;
 #[test]
 fn nearest_probes_come_first_and_the_rest_in_storage_order_without_losing_rows() {
     let noise = Numbers(5).take(2 * ROWS * DIMS);
-    let halves = noise.chunks_exact(ROWS * DIMS);
+    let halves = noise.as_chunks::<{ ROWS * DIMS }>().0.iter();
     let indexes = Vec::from_iter(halves.map(|half| build_index(EuclideanSquared, half, DIMS)));
     let (mut n_found, queries) = (0, Numbers(6).take(20 * DIMS));
-    for query in queries.chunks_exact(DIMS) {
+    for query in queries.as_chunks::<DIMS>().0 {
         let targets = indexes
             .iter()
             .map(|index| search_target(index, query, ROWS));
@@ -31,7 +31,11 @@ fn nearest_probes_come_first_and_the_rest_in_storage_order_without_losing_rows()
             search.scan_clusters(&Vec::from_iter(with_bytes), None);
         }
         let exact = PreparedQuery::new(EuclideanSquared, query);
-        let distances = noise.chunks_exact(DIMS).map(|row| exact.distance(row));
+        let distances = noise
+            .as_chunks::<DIMS>()
+            .0
+            .iter()
+            .map(|row| exact.distance(row));
         let mut rows = Vec::from_iter(distances.zip(0..));
         rows.sort_by(|a, b| a.0.total_cmp(&b.0));
         let found = search.finish().into_iter();

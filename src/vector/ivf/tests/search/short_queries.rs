@@ -14,7 +14,9 @@ fn long_and_short_queries_leave_most_of_the_miss_rate_unused() {
     for words in [6, 2] {
         let queries = texts(QUERIES, DIMS, words, 2);
         let misses = queries
-            .chunks_exact(DIMS)
+            .as_chunks::<DIMS>()
+            .0
+            .iter()
             .map(|query| 1.0 - recall(&index, &vectors, query, 10, None));
         let miss_rate = misses.sum::<f64>() / QUERIES as f64;
         assert!(
