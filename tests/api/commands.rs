@@ -12,6 +12,7 @@ mod files;
 mod folders;
 mod lines;
 mod locations;
+mod operations;
 mod options;
 mod own_router;
 #[cfg(feature = "documents")]

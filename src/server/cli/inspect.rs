@@ -29,15 +29,14 @@ pub(super) fn inspect(settings: &Settings, key: &str) -> Result<()> {
             }
             return Ok(());
         }
-        let description = match key.rsplit_once('.') {
-            Some((_, "idx")) => describe_index_file(&*node_parts.bucket, key).await?,
-            // A Parquet file is described by the footer of its index file.
-            Some((stem, "parquet")) => {
-                describe_index_file(&*node_parts.bucket, &format!("{stem}.idx")).await?
-            }
+        let bucket = &*node_parts.bucket;
+        // The name of a backup may end like a file of a segment.
+        let file_name = key.rsplit_once('.').filter(|_| !key.contains("!/names/"));
+        let description = match file_name {
+            Some((stem, "idx" | "parquet")) => describe_segment(bucket, key, stem).await?,
             _ => {
-                let object = node_parts.bucket.get(key).await?.found();
-                let object = object.ok_or_else(|| not_found(&*node_parts.bucket, key))?;
+                let object = bucket.get(key).await?.found();
+                let object = object.ok_or_else(|| not_found(bucket, key))?;
                 describe(key, &object.bytes)?
             }
         };
@@ -54,18 +53,21 @@ fn not_found(bucket: &dyn Bucket, key: &str) -> Error {
     Error::new(ErrorKind::NotFound, Code::ObjectNotFound, message)
 }
 
-/// Finds the footer of an index file by reading progressively larger suffixes.
-async fn describe_index_file(bucket: &dyn Bucket, key: &str) -> Result<Json> {
+async fn size_of_object(bucket: &dyn Bucket, key: &str) -> Result<Option<u64>> {
     let entries = bucket.list(key, None, Some(1)).await?;
     let entry = entries.into_iter().find(|entry| entry.key == key);
-    let size = entry.ok_or_else(|| not_found(bucket, key))?.size_bytes;
+    Ok(entry.map(|entry| entry.size_bytes))
+}
+
+/// Finds the footer of an index file by reading progressively larger suffixes.
+async fn read_footer(bucket: &dyn Bucket, key: &str, size: u64) -> Result<Footer> {
     let mut suffix_bytes = FIRST_SUFFIX_BYTES;
     loop {
         let range = size.saturating_sub(suffix_bytes)..size;
         let object = bucket.get_range(key, range).await?.found();
         let suffix = object.ok_or_else(|| not_found(bucket, key))?.bytes;
         if let Some(footer) = Footer::find(key, &suffix)? {
-            return describe_segment(key, size, &footer);
+            return Ok(footer);
         }
         if suffix_bytes >= size {
             return Err(Error::corrupted(format!(
@@ -76,14 +78,29 @@ async fn describe_index_file(bucket: &dyn Bucket, key: &str) -> Result<Json> {
     }
 }
 
-fn describe_segment(key: &str, size: u64, footer: &Footer) -> Result<Json> {
+/// Describes either file of a segment. A rebuilt index file has another stem than its Parquet file, so each may stand alone.
+async fn describe_segment(bucket: &dyn Bucket, key: &str, stem: &str) -> Result<Json> {
+    let index_key = format!("{stem}.idx");
+    let documents_key = format!("{stem}.parquet");
+    let index_size = size_of_object(bucket, &index_key).await?;
+    let documents_size = size_of_object(bucket, &documents_key).await?;
+    let own_size = if key == index_key {
+        index_size
+    } else {
+        documents_size
+    };
+    let own_size = own_size.ok_or_else(|| not_found(bucket, key))?;
+    let Some(index_size) = index_size else {
+        return Ok(json!({"index": null, "documents": {"key": key, "bytes": own_size}}));
+    };
+    let footer = read_footer(bucket, &index_key, index_size).await?;
     let columns = footer.columns().iter().map(
         |column| json!({"attribute": column.attr, "type": column.kind, "nulls": column.nulls}),
     );
     Ok(json!({
-        "index": {"key": key, "bytes": size, "footer_at": footer.index_sums().bytes()},
+        "index": {"key": index_key, "bytes": index_size, "footer_at": footer.index_sums().bytes()},
         "documents": {
-            "key": key.replace(".idx", ".parquet"),
+            "key": documents_size.map(|_| documents_key),
             "bytes": footer.parquet_sums().bytes(),
         },
         "rows": footer.rows(),
@@ -161,9 +178,14 @@ fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
     if key.starts_with(path::NAMES) {
         return to_json(&record::decode::<NameRecord>(key, bytes)?);
     }
-    Err(Error::invalid(format!(
-        "object `{key}` is of an unknown kind"
-    )))
+    Ok(describe_plain(bytes))
+}
+
+/// Describes an object without an envelope: an empty marker, a heartbeat, or a file of an Iceberg table.
+fn describe_plain(bytes: &[u8]) -> Json {
+    let text = std::str::from_utf8(bytes).ok();
+    let contents = text.map(|text| serde_json::from_str(text).unwrap_or_else(|_| Json::from(text)));
+    json!({"bytes": bytes.len(), "contents": contents})
 }
 
 fn describe_slot(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
