@@ -29,14 +29,13 @@ try:
 except Exception as error:
     print(f"cannot download {MODEL}: {error}", file=sys.stderr)
     sys.exit(EXIT_NO_MODEL)
-tokenizer = Tokenizer.from_file(tokenizer_path)
-tokenizer.no_padding()
+tokenizer = Tokenizer.from_file(tokenizer_path).compile()
 model = InferenceSession(model_path, providers=["CPUExecutionProvider"])
 
 
 def embed(text: str) -> list[float]:
     """Returns the mean of the model's vectors for the tokens of a text."""
-    ids = numpy.array([tokenizer.encode(text).ids], dtype=numpy.int64)
+    ids = numpy.array([tokenizer.encode(text, padding=None).ids], dtype=numpy.int64)
     inputs = {"input_ids": ids, "attention_mask": numpy.ones_like(ids), "token_type_ids": numpy.zeros_like(ids)}
     token_vectors = model.run(None, inputs)[0][0]
     return [float(component) for component in token_vectors.mean(axis=0)]

@@ -52,7 +52,7 @@ jobs:
       - if: runner.os == 'Linux'
         uses: actions/setup-node@v5
         with:
-          node-version: "20"
+          node-version: "26"
       - if: runner.os == 'Linux'
         uses: mamba-org/setup-micromamba@v2
       - if: runner.os == 'Linux'

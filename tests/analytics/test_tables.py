@@ -41,7 +41,7 @@ def test_table_shows_unflushed_writes_of_another_server_and_names_their_position
 
 def test_each_reader_can_be_the_first_to_load_unflushed_writes(node, readers):
     counts = [
-        lambda: readers.sql.sql("SELECT count(*) FROM elacsym.default.notes").fetchone()[0],
+        lambda: readers.sql.sql("SELECT count(*) FROM elacsym.default.notes").fetchall()[0][0],
         lambda: len(readers.catalog.load_table("default.notes").scan().to_arrow()),
         lambda: len(readers.polars("default.notes", catalog=readers.catalog).collect()),
     ]
@@ -132,7 +132,7 @@ def test_filters_skip_files_by_their_statistics(node, readers):
     for column in ("id", "name"):
         expected = (len(live_rows), live_rows[0][column], live_rows[-1][column])
         totals = f"SELECT count(*), min({column}), max({column}) FROM elacsym.default.samples"
-        assert readers.sql.sql(totals).fetchone() == expected
+        assert readers.sql.sql(totals).fetchall() == [expected]
         totals = pl.len(), pl.min(column).alias("min"), pl.max(column).alias("max")
         assert readers.polars(table).select(totals).collect().row(0) == expected
 
@@ -241,7 +241,7 @@ def test_loading_a_table_with_a_percent_deleted_writes_under_a_byte_a_row(node, 
 def test_column_names_that_readers_cannot_keep(node, readers):
     node.send("cases", upsert_rows=[{"id": 1, "Title": "a", "title": "b"}])
     reads = readers.from_catalog("cases")
-    with pytest.raises(duckdb.CatalogException, match="title already exists"):
+    with pytest.raises(duckdb.CatalogException, match='"title" already exists'):
         reads.pop("duckdb")()
     Export(node, "cases").check(reads)
     rows = readers.from_location(node.location("cases"))["duckdb"]().to_pylist()

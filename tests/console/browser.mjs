@@ -75,7 +75,7 @@ export async function visit(t, server, path = "/", { hosts = [], confirms = true
 export function settled(page) {
   return page.evaluate(async () => {
     const deadline = Date.now() + 120_000;
-    for (let idle = 0; idle < 4; ) {
+    for (let idle = 0; idle < 4;) {
       await new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
       idle = document.querySelector("main") && !document.querySelector('[aria-busy="true"]') ? idle + 1 : 0;
       if (Date.now() > deadline) throw new Error("the page is still loading");

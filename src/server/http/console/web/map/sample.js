@@ -103,7 +103,7 @@ function splitIds(type, first, last) {
 /** @template T @param {Generator<void, T>} steps @param {AbortSignal} signal */
 async function inSlices(steps, signal) {
   for (;;) {
-    for (const end = performance.now() + SLICE_MS; performance.now() < end; ) {
+    for (const end = performance.now() + SLICE_MS; performance.now() < end;) {
       const step = steps.next();
       if (step.done) return step.value;
     }
