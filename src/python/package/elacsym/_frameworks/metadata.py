@@ -207,9 +207,15 @@ class Field:
     def _clause(self, predicate: Predicate, unknown_for: Predicate = False) -> Clause:
         return Clause.of(predicate, any_of(unknown_for, self._is_unindexed(len(self._path))))
 
-    def is_present(self) -> Clause:
-        entries = tuple(f"{name}:{label(self._path)}" for name in TYPE_NAMES.values())
+    def _has_type(self, types: Iterable[type]) -> Clause:
+        entries = tuple(f"{TYPE_NAMES[value_type]}:{label(self._path)}" for value_type in types)
         return Clause.of((FIELDS, "ContainsAny", entries), self._is_unindexed(len(self._path) - 1))
+
+    def is_present(self) -> Clause:
+        return self._has_type(TYPE_NAMES)
+
+    def is_boolean(self) -> Clause:
+        return self._has_type([bool])
 
     def is_one_of(self, values: Iterable[object]) -> Clause:
         """Python's equality. A missing field equals nothing."""

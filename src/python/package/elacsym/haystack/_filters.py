@@ -77,15 +77,26 @@ def is_one_of(name: str, values: list[Any]) -> Clause:
         field = to_field(name)
         dates = [field.compare_date("Eq", date) for date in map(parse_date, texts) if date]
         is_present = field.is_present()
-        clause = Clause.combine("Or", [field.is_one_of(values), *dates]) if values != [None] else NOTHING
+        clause = Clause.combine("Or", [equals_any(field, values), *dates]) if values != [None] else NOTHING
     return clause | ~is_present if None in values else clause
+
+
+def equals_any(field: Field, values: list[Any]) -> Clause:
+    """Unlike Python, Haystack takes no boolean for a number."""
+    booleans = [value for value in values if isinstance(value, bool)]
+    others = [value for value in values if not isinstance(value, bool)]
+    clause = field.is_one_of(others)
+    if any(isinstance(value, int | float) and value in (0, 1) for value in others):
+        clause &= ~field.is_boolean()
+    return clause | (field.is_one_of(booleans) & field.is_boolean()) if booleans else clause
 
 
 def order(field: Field, operator: str, value: object) -> Clause:
     if value is None:
         return NOTHING
     if isinstance(value, int | float):
-        return field.compare_number(ORDERINGS[operator], value)
+        is_comparable = field.is_boolean() if isinstance(value, bool) else ~field.is_boolean()
+        return field.compare_number(ORDERINGS[operator], value) & is_comparable
     if isinstance(value, str):
         try:
             date = parse_date(value) or datetime.datetime.fromisoformat(value)
