@@ -74,18 +74,29 @@ pub(crate) async fn check_and_repair(
         rewritten_names: BTreeSet::new(),
         unrepaired_objects: BTreeSet::new(),
         has_changes: false,
+        has_restored_record: false,
         accept_loss,
         on_repair,
     };
     for finding in &findings {
         repairer.repair(finding).await?;
     }
-    if repairer.has_changes {
-        findings.clear();
+    while std::mem::take(&mut repairer.has_changes) {
+        let earlier_findings = std::mem::take(&mut findings);
         report = run_check(catalog, only_name, &mut |finding| {
             push_if_relevant(&mut findings, finding)
         })
         .await?;
+        // A damaged name record has hidden the objects of its namespace from the earlier check.
+        if std::mem::take(&mut repairer.has_restored_record) {
+            for finding in findings
+                .iter()
+                .filter(|finding| is_revealed(finding, &earlier_findings))
+            {
+                on_finding(finding);
+                repairer.repair(finding).await?;
+            }
+        }
     }
     for finding in &findings {
         repairer.conclude(finding, &mut report).await;
@@ -112,6 +123,11 @@ fn push_if_relevant(findings: &mut Vec<Finding>, finding: &Finding) {
     }
 }
 
+/// Whether a finding is damage that the earlier check has not seen. A rebuilt file that history still uses is no such damage.
+fn is_revealed(finding: &Finding, earlier_findings: &[Finding]) -> bool {
+    !matches!(finding, Finding::Past { .. }) && !earlier_findings.contains(finding)
+}
+
 /// A repair in progress.
 struct Repairer<'a> {
     catalog: &'a Catalog,
@@ -123,6 +139,8 @@ struct Repairer<'a> {
     /// Objects already reported as not repaired.
     unrepaired_objects: BTreeSet<String>,
     has_changes: bool,
+    /// Whether a name record has been restored since the last check.
+    has_restored_record: bool,
     accept_loss: bool,
     on_repair: &'a mut (dyn FnMut(&Repair) + Send),
 }
@@ -241,6 +259,7 @@ impl Repairer<'_> {
         match restore_name_record(self.catalog, object, true).await {
             Ok(()) => {
                 self.has_changes = true;
+                self.has_restored_record = true;
                 let object = object.to_owned();
                 (self.on_repair)(&Repair::Rewritten { object });
             }

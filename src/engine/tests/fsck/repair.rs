@@ -144,6 +144,39 @@ async fn repair_restores_the_only_name_record_when_it_is_missing() {
 }
 
 #[tokio::test]
+async fn one_repair_mends_a_name_record_and_the_damage_that_the_record_hides() {
+    for only_name in [None, Some(name())] {
+        for ending in [".idx", "/head"] {
+            let (bucket, _) = flushed().await;
+            let expected = rows(&bucket).await;
+            let hidden = keys(&bucket, ending).await.remove(0);
+            damage(&bucket, &hidden).await;
+            damage(&bucket, &path::name_record(&name(), 1)).await;
+            let engine = Engine::new(flushed_world(&bucket), EngineOptions::default());
+            engine.drain();
+            let mut repairs = Vec::new();
+            let mut on_repair = |repair: &Repair| repairs.push(repair.clone());
+            let report = check_and_repair(
+                &engine,
+                only_name.as_ref(),
+                false,
+                &mut |_| {},
+                &mut on_repair,
+            )
+            .await;
+            let report = report.expect("the store answers");
+            engine.finish().await;
+            assert!(
+                report.is_clean() && report.advisory == 0,
+                "{hidden}: {repairs:?}"
+            );
+            assert_eq!(repairs.len(), 2, "{hidden}: {repairs:?}");
+            assert_eq!(rows(&bucket).await, expected);
+        }
+    }
+}
+
+#[tokio::test]
 async fn repair_rewrites_corrupt_hints_and_removes_stale_quarantine_markers() {
     let (bucket, _) = flushed().await;
     let documents = keys(&bucket, ".parquet").await.remove(0);
