@@ -473,6 +473,11 @@ impl Collection {
         if !INDEX_TYPES.iter().any(|name| kind.value == name) {
             return Err(kind.expected(&format!("one of `{}`", INDEX_TYPES.join("`, `"))));
         }
+        if params.get("nested").is_some() {
+            return Err(unsupported(
+                "`nested` in a payload index: use a `nested` condition in the filter instead",
+            ));
+        }
         if kind.value == "text" {
             parse_word_rules(&params, None)?;
         }

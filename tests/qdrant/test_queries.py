@@ -167,6 +167,8 @@ def test_unsupported_features_are_refused_by_name_and_change_nothing(server):
         ("POST", "books/points/scroll", {"shard_key": "a"}, "shard"),
         ("POST", "books/points/delete", {"points": [1], "shard_key": "a"}, "shard"),
         ("POST", "books/points/query", words | {"params": {"idf": {"corpus": {}}}}, "idf"),
+        ("POST", "books/points/query", words | {"with_prefetch_scores": True}, "with_prefetch_scores"),
+        ("PUT", "books/index", {"field_name": "a[].b", "field_schema": {"type": "integer", "nested": "a"}}, "nested"),
         ("DELETE", "books/vectors/dense", None, "dense vector"),
     ]:
         status, reply = server.send(method, f"/collections/{path}", body)

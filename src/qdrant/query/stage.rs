@@ -87,6 +87,14 @@ struct Lookup {
 impl Search {
     pub(super) async fn parse(collection: &Collection, request: &Field<'_>) -> Result<Self> {
         request.refuse_shards()?;
+        if request
+            .get("with_prefetch_scores")
+            .is_some_and(|field| field.value != false)
+        {
+            return Err(unsupported(
+                "`with_prefetch_scores`: send each prefetch as a query of a batch instead",
+            ));
+        }
         let mut parser = Parser {
             collection,
             named_ids: Vec::new(),
