@@ -198,6 +198,15 @@ def test_filter_is_refused_only_if_a_document_depends_on_it(store):
     assert ids(store.filter_documents({"operator": "AND", "conditions": [recent, where("ok", "==", True)]})) == ["1"]
 
 
+def test_booleans_are_neither_counted_as_numbers_nor_ordered_with_texts(embedded):
+    values = [True, 1, 1.0, False, 0, 0, "unknown"]
+    embedded.write_documents([Document(id=str(n), meta={"v": value}) for n, value in enumerate(values)])
+    assert embedded.count_unique_metadata_by_filter({}, ["v"]) == {"v": 6}
+    assert embedded.get_metadata_field_unique_values("v")[1] == 6
+    with pytest.raises(FilterError, match="`6`"):
+        embedded.filter_documents(where("meta.v", ">", False))
+
+
 def test_fields_outside_meta_are_compared_or_refused(embedded):
     embedded.write_documents([Document(id="a" * 99, content="x" * 9000, embedding=[1.0]), Document(id="b")])
     assert ids(embedded.filter_documents(where("id", "in", ["a" * 99, 5]))) == ["a" * 99]

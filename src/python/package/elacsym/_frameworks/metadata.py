@@ -217,6 +217,9 @@ class Field:
     def is_boolean(self) -> Clause:
         return self._has_type([bool])
 
+    def is_number(self) -> Clause:
+        return self._has_type([int, float])
+
     def is_one_of(self, values: Iterable[object]) -> Clause:
         """Python's equality. A missing field equals nothing."""
         by_kind: dict[str, list[object]] = {"number": [], "large": [], "text": [], "digest": []}

@@ -95,8 +95,8 @@ def order(field: Field, operator: str, value: object) -> Clause:
     if value is None:
         return NOTHING
     if isinstance(value, int | float):
-        is_comparable = field.is_boolean() if isinstance(value, bool) else ~field.is_boolean()
-        return field.compare_number(ORDERINGS[operator], value) & is_comparable
+        is_other_kind = field.is_number() if isinstance(value, bool) else field.is_boolean()
+        return field.compare_number(ORDERINGS[operator], value) & ~is_other_kind
     if isinstance(value, str):
         try:
             date = parse_date(value) or datetime.datetime.fromisoformat(value)

@@ -246,7 +246,7 @@ class ElacsymDocumentStore:
     def count_unique_metadata_by_filter(self, filters: Filters, metadata_fields: list[str]) -> dict[str, int]:
         digests: dict[str, set[str]] = {field.removeprefix("meta."): set() for field in metadata_fields}
         for key, value in self._values(metadata_fields, filters):
-            digests[key].add(digest(value))
+            digests[key].add(digest(json.dumps(value, sort_keys=True)))
         return {key: len(values) for key, values in digests.items()}
 
     @haystack_errors()
