@@ -78,7 +78,7 @@ async fn read_footer(bucket: &dyn Bucket, key: &str, size: u64) -> Result<Footer
     }
 }
 
-/// Describes either file of a segment. A rebuilt index file has another stem than its Parquet file, so each may stand alone.
+/// Describes either file of a segment. The two files have different stems in a backup and after a rebuild.
 async fn describe_segment(bucket: &dyn Bucket, key: &str, stem: &str) -> Result<Json> {
     let index_key = format!("{stem}.idx");
     let documents_key = format!("{stem}.parquet");
