@@ -14,9 +14,13 @@ build_tests() {
     step "build the tests" cargo test --no-run
 }
 
+build_release() {
+    step "build the release" as_user cargo build --release --bin elacsym
+}
+
 # with_release NAME COMMAND...: builds the release, and runs a step that finds the program in ELACSYM_BIN.
 with_release() {
-    step "build the release" as_user cargo build --release --bin elacsym
+    build_release
     ELACSYM_BIN="$CARGO_TARGET_DIR/release/elacsym" step "$1" as_user "${@:2}"
 }
 
@@ -67,8 +71,10 @@ part_package() {
     step "tests/package/run" as_user tests/package/run
 }
 
+# Without ELACSYM_BIN, which the benchmark's server would inherit and refuse as an unknown setting.
 part_budgets() {
-    with_release "budgets of CPU and time" check_budgets "$CARGO_TARGET_DIR/release/elacsym"
+    build_release
+    step "budgets of CPU and time" check_budgets "$CARGO_TARGET_DIR/release/elacsym"
 }
 
 part_qdrant() {
