@@ -16,6 +16,7 @@ import qdrant_examples
 import rows
 from example import Example
 from inflate import BODY_BYTES, UNCHANGED, inflate, places
+from messages import Misfit
 from node import LONG_TIMEOUT_SECONDS, SHORT_TIMEOUT_SECONDS
 from processes import ROOT, http
 from transports import KEY, sender
@@ -114,7 +115,12 @@ def attempts(node, example, seed, namespace=None):
         node.serve(SHORT_TIMEOUT_SECONDS)
         name = namespace or namespace_for(node, example, "large")
         request = replace(example, body=body)
-        outcome = watch(node, request, name)
+        try:
+            outcome = watch(node, request, name)
+        except Misfit:
+            # No gRPC message has this body, as when a keyword has grown or a map of texts has been nested.
+            yield from attempts(node, example, f"{seed}/again", namespace)
+            return
         yield Attempt(request, name, history, outcome)
         if outcome.fault or outcome.status not in REFUSALS:
             return
