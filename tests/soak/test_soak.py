@@ -11,7 +11,7 @@ from samples import Samples, p99_ms, process_figures
 
 from client import Client
 
-SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "1200"))
+SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "2400"))
 # A deleted namespace keeps its log for an hour, and a few records for good. Every collection visits the namespace
 # during that hour, so the number of deletions is fixed, and what they leave is bounded for each.
 N_DELETIONS = 16

@@ -13,7 +13,8 @@ from processes import BINARY
 REQUESTS_PER_SECOND = 750
 BURST = 50
 N_QUERIES = 20
-N_SEGMENTS = 30
+# The number of reads varies by half between runs, and must always exceed a second of the limit.
+N_SEGMENTS = 60
 SEGMENT_ROWS = 20
 N_WRITERS = 2
 # Merges would leave fewer files to read.
