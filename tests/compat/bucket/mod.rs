@@ -19,7 +19,7 @@ mod vector_indexes;
 mod worded;
 mod world;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use elacsym::format::frame::NEWEST_LEVEL;
@@ -521,33 +521,43 @@ fn flipped_byte_in_a_golden_bucket_is_reported_or_harmless() {
         .filter(|version| is_all || ends.contains(version))
     {
         let golden = Golden::read(version);
-        let mut named: BTreeMap<&str, u32> = BTreeMap::new();
-        for (key, at) in &golden.flips {
-            let what = format!("{version}: {key}: byte {at}");
-            let mut bytes = golden.objects[key].clone();
-            bytes[*at] ^= 0x10;
-            let bucket = Folder::of(&golden.objects);
-            bucket.put(key, &bytes);
-            for (step, expected, found) in block(golden.ask(&bucket)) {
-                if found == expected {
-                    continue;
-                }
-                let message = found.1["error"].as_str().unwrap_or_default();
-                let is_named = found.1["type"] == "data_corrupt" && message.contains(key.as_str());
-                // A list of backups goes on without a damaged record, and names it.
-                let is_listed = found.1["unreadable"][0]
-                    .as_str()
-                    .is_some_and(|name| key.ends_with(&format!("!/names/{name}")));
-                assert!(is_named || is_listed, "{what}: {step:?}: {found:?}");
-                *named.entry(kind_of(key)).or_default() += 1;
-            }
-        }
+        let flips = golden.flips.iter();
+        let named_kinds: BTreeSet<&str> = flips
+            .filter(|(key, at)| is_flip_reported(version, &golden, key, *at))
+            .map(|(key, _)| kind_of(key))
+            .collect();
         // Other kinds have a fallback copy or are never read.
         for kind in ["slot", "parquet", "idx", "dvs", "name"] {
+            // The recorded flips may all lie in an object that no question needs, such as a flushed slot.
+            let mut keys = golden.objects.keys().filter(|key| kind_of(key) == kind);
             assert!(
-                named.contains_key(kind),
-                "{version}: no {kind} was named: {named:?}"
+                named_kinds.contains(kind)
+                    || keys.any(|key| is_flip_reported(version, &golden, key, 0)),
+                "{version}: no {kind} was named"
             );
         }
     }
+}
+
+/// Flips a bit, and returns whether any answer changes. Each changed answer must name the damaged object.
+fn is_flip_reported(version: &str, golden: &Golden, key: &str, at: usize) -> bool {
+    let mut bytes = golden.objects[key].clone();
+    bytes[at] ^= 0x10;
+    let bucket = Folder::of(&golden.objects);
+    bucket.put(key, &bytes);
+    let mut answers = block(golden.ask(&bucket));
+    answers.retain(|(_, expected, found)| found != expected);
+    for (step, _, found) in &answers {
+        let message = found.1["error"].as_str().unwrap_or_default();
+        let is_named = found.1["type"] == "data_corrupt" && message.contains(key);
+        // A list of backups goes on without a damaged record, and names it.
+        let is_listed = found.1["unreadable"][0]
+            .as_str()
+            .is_some_and(|name| key.ends_with(&format!("!/names/{name}")));
+        assert!(
+            is_named || is_listed,
+            "{version}: {key}: byte {at}: {step:?}: {found:?}"
+        );
+    }
+    !answers.is_empty()
 }
