@@ -103,6 +103,8 @@ def test_migration_is_followed_and_copies_only_if_it_changes_rows_silently(rig, 
     rig.sql("insert into items values (1, 1, 'glad'), (2, 2, 'glad')")
     rig.follow()
     rig.sql(statement)
+    if statement.startswith("alter type"):
+        rig.announce_altered_type()
     rows = rig.query(rank_by=["id", "asc"], limit=9, include_attributes=True)["rows"]
     assert rows == [row for (row,) in rig.sql("select to_json(items) from items order by id")]
     assert rig.copy_name() == f"items-pg{copy}"

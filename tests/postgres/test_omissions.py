@@ -171,8 +171,7 @@ def test_changes_that_send_no_rows_or_no_keys_lead_to_a_new_copy(rig):
     ]:
         rig.sql(statements)
         if statements.startswith("alter type"):
-            # ALTER TYPE locks no table, so the follower can pass the commit a moment before the new type is visible.
-            rig.sql("select pg_logical_emit_message(true, 'test', ''::text)")
+            rig.announce_altered_type()
         assert_equal(copy)
     assert "the type of a column was altered" in follower.log.read_text()
 
