@@ -49,7 +49,6 @@ class Subject:
         ]
         self.flags = ["--table=followed.t", f"--namespace={name}"]
         self.follower = None
-        self.has_altered_type = False
         self.connection.execute("create schema followed; create schema twin; set lock_timeout = '20s'")
         self.create()
 
@@ -162,7 +161,6 @@ class Subject:
                 assert statement == "alter table t set unlogged" and "publication" in str(error)
                 raise psycopg.Rollback from error
             self.counts["migrations"] += 1
-            self.has_altered_type |= statement.startswith("alter type")
 
     def write(self, statement):
         with self.connection.transaction():
@@ -217,9 +215,6 @@ class Subject:
     def is_equal_or_refused(self):
         """Returns whether the table is equal to its namespace. Otherwise it was refused, and nothing of it is left."""
         self.start()
-        if self.has_altered_type:
-            self.rig.announce_altered_type()
-            self.has_altered_type = False
         verifier = self.rig.processes.start(self.rig.command(*self.flags, "--verify"))
         verifier.wait(90)
         if "cannot follow" in verifier.log.read_text():
