@@ -21,6 +21,8 @@ use crate::types::Clock;
 pub(super) const LOOKUP_ROWS: usize = 256;
 /// The time between two looks at the slot during a long wait, milliseconds. They also keep the connection and its lock.
 const WAIT_TICK_MS: u64 = 5_000;
+/// The time between two looks at the locks on types, milliseconds.
+const TYPE_POLL_MS: u64 = 100;
 const RETRIES_MAX: u32 = 20;
 const RETRY_MS: u64 = 250;
 /// A write that fails after this long is taken for too large, as when a model is slow.
@@ -39,6 +41,27 @@ pub(super) struct Source<'a> {
 impl Source<'_> {
     pub(super) fn shape(&self) -> Shape {
         Shape::of(&self.system, &self.table, &self.mapping)
+    }
+
+    /// Waits for the end of each `ALTER TYPE` within the columns. The stream may have passed the commit of such a migration, which is in
+    /// the log before the catalog shows the new type.
+    async fn await_type_migrations(&mut self) -> Result<()> {
+        let mut last_migrations = None;
+        let mut is_told = false;
+        while let Some(migrations) = self.database.type_migrations(&self.table).await? {
+            if last_migrations.as_ref() != Some(&migrations) {
+                last_migrations = Some(migrations);
+                is_told = false;
+            } else if !is_told {
+                self.follower.say(format_args!(
+                    "the next commit waits for the end of {migrations}, which alters the type of a column"
+                ));
+                is_told = true;
+            }
+            sleep_ms(TYPE_POLL_MS).await;
+            observe(self.follower, &mut self.database).await?;
+        }
+        Ok(())
     }
 }
 
@@ -109,6 +132,7 @@ impl Session<'_> {
     /// Checks that no migration has changed the rows without a message, as a new column with a default does.
     pub(super) async fn check_shape(&mut self) -> Result<()> {
         let source = &mut self.source;
+        source.await_type_migrations().await?;
         let backend = source.database.backend.clone();
         let description = source.database.describe_locked(&source.table);
         let table = giving_way(source.follower, &backend, "the next commit", description).await?;

@@ -103,13 +103,6 @@ class Rig:
         body = {"consistency": {"postgres_lsn": lsn or self.postgres.lsn()}} | query
         return (server or self.server).post(f"/v2/namespaces/{name}/query", body)
 
-    def announce_altered_type(self):
-        """Commits the next transaction, at which the manual promises that a follower notices an `ALTER TYPE`.
-
-        That statement locks no table, so a follower can pass its commit a moment before the new type is visible.
-        """
-        self.sql("select pg_logical_emit_message(true, 'test', ''::text)")
-
     def documents(self, name="items"):
         documents, filters, lsn = {}, ["id", "NotEq", None], self.postgres.lsn()
         page = dict(rank_by=["id", "asc"], limit=5_000, include_attributes=True)

@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from processes import eventually, free_address
-from rig import kill, metrics
+from rig import await_line, kill, metrics
 
 NOISE = "(select string_agg(md5(random()::text), '') from generate_series(1, 300))"
 
@@ -103,11 +103,42 @@ def test_migration_is_followed_and_copies_only_if_it_changes_rows_silently(rig, 
     rig.sql("insert into items values (1, 1, 'glad'), (2, 2, 'glad')")
     rig.follow()
     rig.sql(statement)
-    if statement.startswith("alter type"):
-        rig.announce_altered_type()
     rows = rig.query(rank_by=["id", "asc"], limit=9, include_attributes=True)["rows"]
     assert rows == [row for (row,) in rig.sql("select to_json(items) from items order by id")]
     assert rig.copy_name() == f"items-pg{copy}"
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "alter type mood rename value 'glad' to 'happy'",
+        "alter type place drop attribute zip",
+        "alter table items alter note type text using note || '!'",
+    ],
+)
+def test_migration_that_is_in_the_log_but_not_yet_visible_is_awaited(rig, statement):
+    rig.sql(
+        "create type mood as enum ('glad'); create type place as (zip int, moods mood[]); create domain home as place;"
+        "create table items (id int primary key, home home, note text);"
+        "insert into items values (1, (7, '{glad}'), 'a')"
+    )
+    follower = rig.follow()
+    # A commit that waits for an absent standby stays between the log and the catalog for as long as the test needs.
+    rig.postgres.configure(synchronous_standby_names="absent", synchronous_commit="local")
+    rig.sql("select pg_reload_conf()")
+    eventually(lambda: rig.sql("show synchronous_standby_names") == [("absent",)])
+    waiting = "from pg_stat_activity where wait_event = 'SyncRep'"
+    migration = threading.Thread(target=rig.sql, args=[f"set synchronous_commit = on; {statement}"])
+    migration.start()
+    try:
+        eventually(lambda: rig.sql(f"select {waiting}"))
+        lsn = rig.postgres.lsn()
+        await_line(follower, "the next commit waits for the end of the transaction of process")
+    finally:
+        rig.sql(f"select pg_cancel_backend(pid) {waiting}")
+        migration.join()
+    rows = rig.query(lsn, rank_by=["id", "asc"], limit=9, include_attributes=["home", "note"])["rows"]
+    assert [(row["home"], row["note"]) for row in rows] == rig.sql("select home::text, note from items")
 
 
 def test_table_is_copied_again_after_a_lost_slot_an_undo_and_a_restore(rig):

@@ -170,8 +170,6 @@ def test_changes_that_send_no_rows_or_no_keys_lead_to_a_new_copy(rig):
         ),
     ]:
         rig.sql(statements)
-        if statements.startswith("alter type"):
-            rig.announce_altered_type()
         assert_equal(copy)
     assert "the type of a column was altered" in follower.log.read_text()
 

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use super::address::Address;
 use super::charset::{CHARACTERS_SQL, Charset, UNCHECKED_NAMES_SQL};
 use super::connection::{Connection, quote_name, quote_text};
-use super::lookout::{Backend, publish_generated_sql};
+use super::lookout::{Backend, publish_generated_sql, transactions_sql};
 use super::settings::{publication_change, qualify_table, with_role_path};
 use super::table::{Column, DESCRIPTION_SQL, Table};
 use crate::error::{Error, Result};
@@ -165,6 +165,24 @@ impl<'a> Database<'a> {
             .describe_after(&format!("{};", table.lock_sql()))
             .await?;
         table.ok_or_else(|| self.missing_table())
+    }
+
+    /// Names the unfinished transactions that have altered a type within the table's columns, if there are any. A migration locks an
+    /// enum as an object, and a composite type as a relation. No statement waits for the first lock without altering the enum too.
+    pub(crate) async fn type_migrations(&mut self, table: &Table) -> Result<Option<String>> {
+        if table.alterable_types.is_empty() {
+            return Ok(None);
+        }
+        let holders = format!(
+            "ARRAY(SELECT coalesce(pid, 0) FROM pg_locks, pg_type altered
+                WHERE altered.oid = ANY (ARRAY{:?}::oid[]) AND granted
+                    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+                    AND (classid = 'pg_type'::regclass AND objid = altered.oid AND mode = 'ExclusiveLock'
+                        OR relation = altered.typrelid AND mode = 'AccessExclusiveLock'))",
+            table.alterable_types
+        );
+        self.ask(&format!("SELECT to_json(({}))", transactions_sql(&holders)))
+            .await
     }
 
     async fn describe_after(&mut self, statement: &str) -> Result<Option<Table>> {

@@ -69,6 +69,15 @@ fn publications_sql() -> String {
     )
 }
 
+/// A query that names the transactions of an array of processes, or gives null for none. Process 0 is a prepared transaction.
+pub(super) fn transactions_sql(processes: &str) -> String {
+    format!(
+        "SELECT string_agg(DISTINCT CASE process WHEN 0 THEN 'a prepared transaction'
+            ELSE concat('the transaction of process ', process, ' (' || nullif(application_name, '') || ')') END, ' and ')
+        FROM unnest({processes}) process LEFT JOIN pg_stat_activity ON pid = process"
+    )
+}
+
 /// The statement that adds the generated columns to a publication.
 pub(crate) fn publish_generated_sql(publication: &str) -> String {
     format!("ALTER PUBLICATION {publication} SET (publish_generated_columns = stored)")
@@ -135,10 +144,9 @@ impl<'a> Lookout<'a> {
             "SELECT json_build_object(
                 'is_blocking', EXISTS (SELECT FROM pg_locks
                     WHERE CASE WHEN locktype = 'relation' AND NOT granted THEN own.pid = ANY (pg_blocking_pids(pid)) END),
-                'blockers', (SELECT string_agg(DISTINCT CASE blocker WHEN 0 THEN 'a prepared transaction'
-                        ELSE concat('the transaction of process ', blocker, ' (' || nullif(application_name, '') || ')') END, ' and ')
-                    FROM unnest(pg_blocking_pids(own.pid)) blocker LEFT JOIN pg_stat_activity ON pid = blocker)
+                'blockers', ({})
             ) FROM {}",
+            transactions_sql("pg_blocking_pids(own.pid)"),
             backend.source()
         );
         let waits: Option<LockWaits> = self.ask(&sql).await?;

@@ -67,6 +67,8 @@ pub(crate) struct Table {
     /// The identity of the publication, if that has all changes of the table.
     pub(crate) publication: Option<String>,
     pub(super) publication_lacks_generated: bool,
+    /// The ids of the enums and composite types within its columns, which a migration alters without a lock on the table.
+    pub(super) alterable_types: Vec<u32>,
     pub(crate) columns: Vec<Column>,
 }
 

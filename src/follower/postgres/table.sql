@@ -95,6 +95,9 @@ SELECT json_build_object(
     ), p.version::text), p.entry) FROM publication p
   ),
   'publication_lacks_generated', EXISTS (SELECT FROM publication p WHERE to_jsonb(p) ->> 'pubgencols' = 'n'),
+  'alterable_types', ARRAY(
+    SELECT DISTINCT type::int8 FROM parts WHERE (SELECT typtype FROM pg_type WHERE oid = parts.type) IN ('c', 'e') ORDER BY 1
+  ),
   'columns', coalesce((
     SELECT json_agg(json_build_object(
       'name', a.attname,
