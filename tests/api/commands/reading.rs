@@ -149,6 +149,22 @@ fn all_parts_of_a_word_file_are_found() {
             &["new sentence"],
             &["old sentence"],
         ),
+        (
+            "template.docx",
+            docx(&paragraph("Dear <![CDATA[Smith & <Sons>]]>, welcome")),
+            &["dear Smith Sons welcome"],
+            &["CDATA", "amp"],
+        ),
+        (
+            "template-diagram.docx",
+            docx_linking(
+                diagram,
+                ("diagramData", "diagrams/data1.xml"),
+                &points.replace("Review", "<![CDATA[R&D budget]]>"),
+            ),
+            &["onboarding", "budget"],
+            &["CDATA"],
+        ),
         ("ruby.docx", docx(&ruby), &["地震が起きました"], &[]),
         (
             "footnote.docx",

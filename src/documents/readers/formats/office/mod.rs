@@ -23,7 +23,9 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, Refusal> {
     let mut simplified = None;
     if !bytes.starts_with(COMPOUND_FILE) {
         archive::check(bytes, FORMAT)?;
-        simplified = package::simplify(bytes, &mut document.notes);
+        let plain = package::without_cdata(bytes);
+        simplified = package::simplify(plain.as_deref().unwrap_or(bytes), &mut document.notes);
+        simplified = simplified.or(plain);
     }
     let file =
         undoc::parse_bytes(simplified.as_deref().unwrap_or(bytes)).map_err(

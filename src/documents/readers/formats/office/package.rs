@@ -167,6 +167,24 @@ impl Package<'_> {
     }
 }
 
+/// Returns the file with plain text in place of CDATA sections, which template engines write and undoc drops. `None` if it has none.
+pub(super) fn without_cdata(bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut package = Package(ZipArchive::new(Cursor::new(bytes)).ok()?);
+    let mut parts = BTreeMap::new();
+    for name in package.names() {
+        if name.ends_with(".xml")
+            && let Some(text) = package.text(&name)
+            && let Some(plain_text) = xml::without_cdata(&text)
+        {
+            parts.insert(name, plain_text);
+        }
+    }
+    if parts.is_empty() {
+        return None;
+    }
+    package.with_parts(parts)
+}
+
 /// Returns the rewritten file, and adds notes on what is lost even so. `None` if the file needs no change, or is damaged, which undoc tells.
 pub(super) fn simplify(bytes: &[u8], notes: &mut Vec<String>) -> Option<Vec<u8>> {
     let mut package = Package(ZipArchive::new(Cursor::new(bytes)).ok()?);
@@ -190,5 +208,6 @@ pub(super) fn simplify(bytes: &[u8], notes: &mut Vec<String>) -> Option<Vec<u8>>
 pub(super) fn plain_paragraphs(bytes: &[u8]) -> Option<Vec<String>> {
     archive::check(bytes, "a file of Word").ok()?;
     let text = Package(ZipArchive::new(Cursor::new(bytes)).ok()?).text(MAIN_PART)?;
+    let text = xml::without_cdata(&text).unwrap_or(text);
     Some(xml::texts(&text, "w:t", |name| name == "w:p"))
 }

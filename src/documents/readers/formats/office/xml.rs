@@ -57,6 +57,23 @@ pub(super) fn texts(xml: &str, text_name: &str, parts_texts: impl Fn(&str) -> bo
     texts
 }
 
+/// Replaces each CDATA section by plain text. `None` if there is no such section, or the XML is invalid.
+pub(super) fn without_cdata(xml: &str) -> Option<String> {
+    if !xml.contains("<![CDATA[") {
+        return None;
+    }
+    let mut reader = Reader::from_str(xml);
+    let mut output = String::with_capacity(xml.len());
+    loop {
+        let start = reader.buffer_position() as usize;
+        match reader.read_event().ok()? {
+            Event::CData(section) => output.push_str(&escape(section.into_inner())),
+            Event::Eof => return Some(output),
+            _ => output.push_str(xml.get(start..reader.buffer_position() as usize)?),
+        }
+    }
+}
+
 /// A run of Word with this text.
 pub(super) fn run(text: &str) -> String {
     format!(
