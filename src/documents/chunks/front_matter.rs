@@ -152,6 +152,19 @@ impl FrontMatter {
         Some((front_matter, end))
     }
 
+    /// The language of the front matter that a text seems to begin with, whether or not that is valid. `---` alone may be a rule.
+    pub(super) fn intended_language(text: &str) -> Option<&'static str> {
+        let mut lines = text.lines().map(str::trim_end);
+        let (language, separator) = match lines.next()? {
+            "---" => ("YAML", ':'),
+            "+++" => ("TOML", '='),
+            _ => return None,
+        };
+        let first_line = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
+        let name = first_line.split_once(separator)?.0.trim();
+        (!name.is_empty() && !name.contains(' ')).then_some(language)
+    }
+
     /// The values of some properties, each on a line.
     pub(super) fn lines_of(&self, names: &[&str]) -> String {
         let properties = names.iter().filter_map(|name| self.0.get(*name));

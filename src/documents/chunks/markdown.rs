@@ -26,6 +26,10 @@ impl Document {
                 document.places.push((0, Place::Line(n_lines + 1)));
             }
             document.front_matter = front_matter;
+        } else if let Some(language) = FrontMatter::intended_language(&document.text) {
+            document.notes.push(format!(
+                "read its front matter as text, so its fields are no attributes: expected valid {language} and a closing line; correct the file and import it again"
+            ));
         }
         document.find_markdown_elements();
         let first_heading = match document.elements.first() {

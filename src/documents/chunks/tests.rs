@@ -183,12 +183,25 @@ fn front_matter_becomes_typed_properties_and_no_chunk() {
             (1, "Text.", Place::Line(13))
         );
     }
-    for text in [
-        "---\nA sentence between rules.\n---",
-        "---\na: [\n---",
-        "---\na: 1",
+}
+
+#[test]
+fn invalid_front_matter_stays_text_with_a_note() {
+    for (text, language) in [
+        ("---\nA sentence between rules.\n---", None),
+        ("---\nMind this: the rule is never closed.", None),
+        ("---\na: [\n---", Some("YAML")),
+        ("---\n# Draft\ntitle: Tea: a history\n---", Some("YAML")),
+        ("---\na: 1", Some("YAML")),
+        ("+++\ntitle = Tea\n+++", Some("TOML")),
     ] {
-        assert_eq!(chunker(1_000).cut(&Document::markdown(text))[0].text, text);
+        let document = Document::markdown(text);
+        assert_eq!(document.text, text);
+        let notes = document.notes.concat();
+        assert!(
+            language.map_or(notes.is_empty(), |language| notes.contains(language)),
+            "{text}: {notes}"
+        );
     }
 }
 
