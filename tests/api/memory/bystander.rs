@@ -493,7 +493,8 @@ fn query_that_multiplies_its_input_is_refused() {
 fn query_that_multiplies_its_result_is_refused() {
     let scene = Scene::with_settings(&[
         ("ELACSYM_SERVER__MAX_BODY_SIZE", "32MiB"),
-        ("ELACSYM_SERVER__MAX_INFLIGHT_BODY_SIZE", "128MiB"),
+        // Above the limit of highlights, or the allowance of a step would refuse the highlights first.
+        ("ELACSYM_SERVER__MAX_INFLIGHT_BODY_SIZE", "192MiB"),
     ]);
     let tenant = scene.tenant("t");
     let schema = json!({"t": text(json!(true)), "v": {"type": "[1536]f32", "ann": true}});
@@ -515,7 +516,7 @@ fn query_that_multiplies_its_result_is_refused() {
     if is_prompt() {
         expect_refusal(
             QUERY,
-            json!({"queries": vec![&whole; 8]}),
+            json!({"queries": vec![&whole; 12]}),
             413,
             "smaller than the request",
         );

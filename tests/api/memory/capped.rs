@@ -30,17 +30,19 @@ impl Server {
 
     /// Starts with these variables in the environment.
     pub(super) fn with_settings(settings: &[(&str, &str)]) -> Self {
-        Self::on_store("memory://", settings)
+        Self::capped(2 << 20, "memory://", settings)
     }
 
-    pub(crate) fn on_store(url: &str, settings: &[(&str, &str)]) -> Self {
+    /// Starts a server that aborts once its writable address space passes `cap_kib`. The allocator takes address space a gibibyte at
+    /// a time, so the cap can end a server whose resident memory is a third of the cap.
+    pub(crate) fn capped(cap_kib: u64, url: &str, settings: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let mut command = Command::new("/bin/sh");
         command
             // Unlike `-v`, this leaves out the address space that allocators set aside for each core.
             .args([
                 "-c",
-                "ulimit -d 2097152 && exec \"$@\"",
+                &format!("ulimit -d {cap_kib} && exec \"$@\""),
                 "sh",
                 env!("CARGO_BIN_EXE_elacsym"),
             ])

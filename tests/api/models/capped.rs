@@ -1,4 +1,4 @@
-//! The real binary with 2 GiB of memory, and writes of a few hundred kilobytes that grow a thousandfold.
+//! The real binary with bounded memory, and writes of a few hundred kilobytes that grow a thousandfold.
 
 use std::io::Read;
 use std::time::{Duration, Instant};
@@ -11,6 +11,8 @@ use super::schema;
 use crate::memory::capped::Server;
 
 const DIMS: usize = 3_072;
+/// Protects the machine from a server that has lost control. The test itself judges the resident memory.
+const CAP_KIB: u64 = 4 << 20;
 
 /// Returns the whole response, which is empty if the connection breaks.
 fn post(server: &Server, path: &str, body: &str) -> String {
@@ -88,7 +90,7 @@ async fn writes_that_grow_are_refused_or_take_turns_while_another_namespace_answ
         cases.push(("30,000 lists", "1GiB", lists(30_000), 3, 200));
     }
     for (what, budget, body, n_writes, best_status) in cases {
-        // A store in memory would count towards the cap.
+        // A store in memory would count towards the peak.
         let folder = tempfile::tempdir().expect("a folder");
         let store = format!("file://{}/store", folder.path().display());
         let settings = [
@@ -98,7 +100,7 @@ async fn writes_that_grow_are_refused_or_take_turns_while_another_namespace_answ
             ("ELACSYM_MODELS__0__URL", &url),
             ("ELACSYM_MODELS__0__DIMS", &DIMS.to_string()),
         ];
-        let server = Server::on_store(&store, &settings);
+        let server = Server::capped(CAP_KIB, &store, &settings);
         let (statuses, slowest) = flood(&server, &body, n_writes);
         let peak_mib = server.peak_kib() >> 10;
         let report = format!(
@@ -107,6 +109,8 @@ async fn writes_that_grow_are_refused_or_take_turns_while_another_namespace_answ
         println!("{report}");
         assert_eq!(statuses.iter().min(), Some(&best_status), "{report}");
         assert!(slowest < Duration::from_secs(1), "{report}");
-        assert!(best_status == 200 || peak_mib < 400, "{report}");
+        // Accepted writes may fill the budget of 1 GiB, beside a flush.
+        let peak_mib_max = if best_status == 200 { 1_536 } else { 400 };
+        assert!(peak_mib < peak_mib_max, "{report}");
     }
 }
