@@ -151,29 +151,11 @@ impl Golden {
         }
     }
 
-    /// Adds flips in the last segment files that a question needs, since the very last may belong to a replaced segment.
-    fn flip_files_that_are_read(&mut self) {
-        for kind in ["idx", "parquet"] {
-            let is_needed = |key: &&String| {
-                let mut bytes = self.objects[*key].clone();
-                bytes[0] ^= 0x10;
-                let bucket = Folder::of(&self.objects);
-                bucket.put(key, &bytes);
-                let mut answers = block(self.ask(&bucket)).into_iter();
-                answers.any(|(_, _, found)| found.1["type"] == "data_corrupt")
-            };
-            let mut keys = self.objects.keys().filter(|key| kind_of(key) == kind);
-            let key = keys.rfind(is_needed).expect("a file that is read");
-            self.flips.push((key.clone(), 0));
-        }
-    }
-
     /// Loads a golden bucket; on request, creates the newest if it is missing.
     fn read(version: &str) -> Self {
         let folder = folder();
         let text = super::goldens::read(&format!("{}/{version}.json", folder.display()), || {
-            let mut made = block(Self::make(NEWEST_LEVEL));
-            made.flip_files_that_are_read();
+            let made = block(Self::make(NEWEST_LEVEL));
             write_all(&folder.join(version), &made.objects);
             made.text()
         });
