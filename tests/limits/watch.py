@@ -90,7 +90,8 @@ def watch(node, example, namespace):
                 outcome.fault = judge_answers(node, request, queries, outcome)
         finally:
             bystander.is_done.set()
-            if outcome.fault or not request.done():
+            # An operation that seems to rest may only wait, and its later CPU time must not count for another request.
+            if outcome.fault or not request.done() or has_begun_operation(request):
                 node.kill()
     return outcome
 
@@ -121,9 +122,8 @@ def follow(node, example, request, bystander, outcome, start_mib):
             outcome.fault = "another namespace waits"
         elif outcome.late_seconds > late_seconds_max:
             if has_begun_operation(request):
-                # An operation may take any time, but its CPU time must not count for the next request.
+                # An operation may take any time.
                 outcome.status, outcome.reply = request.result()
-                node.kill()
                 return
             outcome.fault = "the work outlives its request"
         idle_looks = idle_looks + 1 if request.done() and node.is_idle() else 0
