@@ -275,7 +275,8 @@ async fn engine_matches_the_reference_model_over_random_histories() {
     }
     println!("{number} histories, {tally:?}");
     let refused = tally.comparisons - tally.statuses[&200];
-    assert!(tally.telling * 4 > tally.comparisons, "{tally:?}");
+    // Over long runs, the share settles just below a quarter.
+    assert!(tally.telling * 5 > tally.comparisons, "{tally:?}");
     assert!(tally.spread * 8 > tally.comparisons, "{tally:?}");
     assert!(tally.pruned * 8 > tally.comparisons, "{tally:?}");
     assert!(refused * 50 > tally.comparisons, "{tally:?}");

@@ -268,12 +268,14 @@ impl Model {
         let names = per["attributes"].as_array().ok_or(SHAPE)?.iter();
         let names: Vec<&str> = names.filter_map(Value::as_str).collect();
         let limit = total(&per["limit"])?;
-        let single = |name: &&str| {
-            let attribute = self.attributes.get(*name);
-            let single = attribute.is_some_and(|one| matches!(one.kind, Kind::One(_)));
-            single && columns.iter().any(|column| column == name)
+        let is_by_vector = matches!(rank, Rank::Vector(..));
+        let can_group = |name: &&str| {
+            let is_allowed = self.attributes.get(*name).is_some_and(|attribute| {
+                matches!(attribute.kind, Kind::One(_)) && (attribute.filterable || !is_by_vector)
+            });
+            is_allowed && columns.iter().any(|column| column == name)
         };
-        if names.is_empty() || !names.iter().all(single) || matches!(rank, Rank::Vector(..)) {
+        if names.is_empty() || !names.iter().all(can_group) {
             return Err(SEMANTICS);
         }
         let mut seen: Vec<(Vec<Option<&Datum>>, usize)> = Vec::new();

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::filter;
 use super::model::{ABSENT, Doc, ErrorStatus, Model, SEMANTICS, SHAPE};
-use super::value::Id;
+use super::value::{Id, Kind, Scalar, shown};
 
 const FIELDS: [&str; 16] = [
     "upsert_rows",
@@ -260,9 +260,23 @@ impl Model {
         let Some(condition) = condition else {
             return Ok(true);
         };
-        let condition = filled(condition, new);
+        let condition = filled(condition, &self.with_stored_floats(new)?);
         filter::check(self, &condition)?;
         Ok(filter::holds(self, id, doc, &condition))
+    }
+
+    /// Rounds the numbers of float attributes as they are stored. As an operand, an integer above 2^53 would stay exact.
+    fn with_stored_floats(&self, sent: &JsonDocument) -> Result<JsonDocument, ErrorStatus> {
+        let mut stored = sent.clone();
+        for (name, datum) in self.typed(sent)? {
+            let kind = self.attributes[&name].kind;
+            if let Some(datum) = datum
+                && matches!(kind, Kind::One(Scalar::Float) | Kind::List(Scalar::Float))
+            {
+                stored.insert(name, shown(kind, &datum, false));
+            }
+        }
+        Ok(stored)
     }
 
     fn with_ids(
