@@ -90,6 +90,10 @@ mod vector_options;
 mod widening;
 mod words;
 
+/// The system's allocator would take a sixth of these tests' time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// SHA-256 of `secret`.
 const DIGEST: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
 const BODY_BYTES_MAX: u64 = 1 << 20;

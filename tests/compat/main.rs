@@ -19,6 +19,10 @@ mod vector_index;
 
 use goldens::GOLDENS;
 
+/// The system's allocator would take a sixth of these tests' time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[test]
 fn each_golden_file_decodes_to_its_expected_value() {
     for golden in GOLDENS {

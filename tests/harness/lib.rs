@@ -17,3 +17,7 @@ pub mod store;
 pub mod trap;
 pub mod vectors;
 pub mod world;
+
+/// The system's allocator would take a sixth of these tests' time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

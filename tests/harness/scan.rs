@@ -14,6 +14,7 @@ use elacsym_engine::format::wal;
 use elacsym_engine::index::{IndexCoverage, OrdinalLookup, Pages, Work};
 use elacsym_engine::store::cache::{ClearStamp, Disk, PartKey, StoredPart};
 use elacsym_engine::types::AttrId;
+use memchr::memmem::Finder;
 use parking_lot::Mutex;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -164,7 +165,7 @@ impl Scan {
     pub fn find(&self, marks: &[Mark]) -> BTreeMap<String, Mark> {
         let (files, mut holders) = (self.traces(), BTreeMap::new());
         for mark in marks {
-            let text = mark.text();
+            let text = Finder::new(&mark.text()).into_owned();
             let vector = match mark {
                 Mark::Version(version) => Some(vector(*version)),
                 Mark::Id(_) | Mark::Note(_) => None,
@@ -172,19 +173,19 @@ impl Scan {
             let forms = vector.map(|vector| {
                 (
                     vector,
-                    vector.map(f32::to_le_bytes),
+                    Finder::new(vector.map(f32::to_le_bytes).as_flattened()).into_owned(),
                     Codes::of(&vector, &files),
                 )
             });
             for (key, Contents { bytes, traces }) in &self.0 {
                 let has_vector = forms.as_ref().is_some_and(|(vector, floats, codes)| {
-                    contains(bytes, floats.as_flattened())
+                    floats.find(bytes).is_some()
                         || traces.as_ref().is_some_and(|traces| {
                             traces.has_centroid(vector, &files)
                                 || traces.codes.iter().any(|code| codes.contains(*code))
                         })
                 });
-                if has_vector || contains(bytes, text.as_bytes()) {
+                if has_vector || text.find(bytes).is_some() {
                     holders.insert(key.clone(), *mark);
                 }
             }

@@ -36,6 +36,10 @@ use stateright::{Checker, HasDiscoveries, Model};
 use system::{Action, System};
 use world::World;
 
+/// The system's allocator would take a sixth of these tests' time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The result of an exploration.
 struct Exploration {
     states: usize,

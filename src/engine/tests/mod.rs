@@ -64,6 +64,10 @@ mod void;
 mod writes;
 mod written;
 
+/// The system's allocator would take a sixth of these tests' time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// An engine with compaction disabled.
 fn engine_on(bucket: Arc<dyn Bucket>, seed: u64) -> Engine {
     let compaction = Compaction {

@@ -31,11 +31,7 @@ pub(crate) fn nth_smallest(values: Vec<f32>, count: usize) -> f32 {
                 (low.into(), high.into()),
                 count,
                 #[inline(always)]
-                |limit| {
-                    keys.iter()
-                        .map(|key| u32::from(*key <= limit as i32))
-                        .sum::<u32>() as usize
-                },
+                |limit| count_true(keys.iter().map(|key| *key <= limit as i32)) as usize,
             ) as i32;
             // The distance below the limit wraps around for keys above it.
             let gaps = keys
@@ -84,6 +80,12 @@ pub(crate) fn take_smallest(keys: &mut Vec<SortKey>, count: usize) -> Vec<SortKe
     smallest
 }
 
+/// With `sum` or `count`, a build with overflow checks would compare one key at a time.
+#[inline(always)]
+fn count_true(flags: impl Iterator<Item = bool>) -> u32 {
+    flags.fold(0, |count, flag| count.wrapping_add(flag.into()))
+}
+
 /// A limit within a range that `count` keys do not exceed; if ties allow none, the least that more do not exceed.
 #[inline(always)]
 fn bisect(
@@ -119,10 +121,7 @@ pub(crate) fn sorted(mut keys: Vec<SortKey>) -> Vec<SortKey> {
         || {
             let distances = &distances[..keys.len().next_multiple_of(STEP_KEYS)];
             for (rank, distance) in ranks[..keys.len()].iter_mut().zip(distances) {
-                *rank = distances
-                    .iter()
-                    .map(|other| u32::from(other < distance))
-                    .sum();
+                *rank = count_true(distances.iter().map(|other| other < distance));
             }
         },
     );

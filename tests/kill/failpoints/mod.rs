@@ -249,37 +249,44 @@ fn failpoint_at_the_name_record_of_a_drop_leaves_the_namespace_dropped() {
     if lacks_failpoints("failpoint_at_the_name_record_of_a_drop_leaves_the_namespace_dropped") {
         return;
     }
-    let stages = Stages::set();
-    for (order, answer) in [
-        ("n1=die-before@1", None),
-        ("n1=die-after@1", None),
-        ("n1=error-before@1", Some(200)),
-        ("n1=error-after@1", Some(200)),
-        ("n1=hang-before@1", Some(503)),
-        ("n1=hang-after@1", Some(503)),
-    ] {
-        let stage = stages.copy(InitialState::Small);
-        let settings = match answer {
-            Some(503) => &[DEADLINE, GRACE][..],
-            _ => &[],
-        };
-        let armed = Process::start_with(stage.path(), &[(VARIABLE, order)], settings).serving();
-        let status = Client::new(&armed.url, NAMESPACE).try_delete_namespace();
-        assert_eq!(status.ok(), answer, "{order}");
-        armed.process.says("failpoint n1 struck");
-        drop(armed);
-        let servers = [Server::start(stage.path()), Server::start(stage.path())];
-        let clients = servers
-            .each_ref()
-            .map(|server| Client::new(&server.url, NAMESPACE));
-        let ids: Vec<u64> = stage.journals.iter().flat_map(Journal::ids).collect();
-        for client in &clients {
-            assert_eq!(client.read(&ids), None, "{order}");
+    let stages = Stages::set_bare();
+    // Side by side, since those that hang wait for the deadline.
+    thread::scope(|scope| {
+        for (order, answer) in [
+            ("n1=die-before@1", None),
+            ("n1=die-after@1", None),
+            ("n1=error-before@1", Some(200)),
+            ("n1=error-after@1", Some(200)),
+            ("n1=hang-before@1", Some(503)),
+            ("n1=hang-after@1", Some(503)),
+        ] {
+            let stage = stages.copy(InitialState::Small);
+            scope.spawn(move || drop_at_failpoint(&stage, order, answer));
         }
-        clients[0].upsert(&[(1, 77)]);
-        for client in &clients {
-            assert_eq!(client.read(&ids), Some(Values::from([(1, 77)])), "{order}");
-        }
+    });
+}
+
+fn drop_at_failpoint(stage: &Stage, order: &str, answer: Option<u16>) {
+    let settings = match answer {
+        Some(503) => &[DEADLINE, GRACE][..],
+        _ => &[],
+    };
+    let armed = Process::start_with(stage.path(), &[(VARIABLE, order)], settings).serving();
+    let status = Client::new(&armed.url, NAMESPACE).try_delete_namespace();
+    assert_eq!(status.ok(), answer, "{order}");
+    armed.process.says("failpoint n1 struck");
+    drop(armed);
+    let servers = [Server::start(stage.path()), Server::start(stage.path())];
+    let clients = servers
+        .each_ref()
+        .map(|server| Client::new(&server.url, NAMESPACE));
+    let ids: Vec<u64> = stage.journals.iter().flat_map(Journal::ids).collect();
+    for client in &clients {
+        assert_eq!(client.read(&ids), None, "{order}");
+    }
+    clients[0].upsert(&[(1, 77)]);
+    for client in &clients {
+        assert_eq!(client.read(&ids), Some(Values::from([(1, 77)])), "{order}");
     }
 }
 

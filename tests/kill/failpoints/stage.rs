@@ -57,7 +57,8 @@ impl Stage {
     }
 
     fn copy(&self) -> Self {
-        let directory = TempDir::new().expect("a directory");
+        // Not below `/tmp`, which may lie in memory: a server reads other ranges there, and may never use a flipped bit.
+        let directory = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
         copy_tree(&self.data(), &directory.path().join("data"));
         Self {
             directory,

@@ -1,7 +1,7 @@
 //! The cache over a bucket that counts, pauses and fails.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -29,6 +29,7 @@ const BLOCK: u64 = 64 << 10;
 
 /// 20 blocks and a bit.
 const BYTES: u64 = 20 * BLOCK + 1_000;
+static CONTENT: LazyLock<Bytes> = LazyLock::new(|| content(BYTES));
 
 struct Setup {
     faulty: Arc<FaultLayer>,
@@ -59,7 +60,7 @@ impl Setup {
         disk: Option<Arc<dyn Disk>>,
     ) -> Self {
         let inner: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
-        let content = content(BYTES);
+        let content = CONTENT.clone();
         inner
             .put("seg/a.idx", content.clone())
             .await

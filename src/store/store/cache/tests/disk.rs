@@ -269,7 +269,7 @@ async fn corrupt_cache_folder_opens_and_falls_back_to_the_store() {
             let mut bytes = std::fs::read(&path).expect("a file");
             // Flip a bit in every third page, unless it is empty.
             for page in bytes.chunks_mut(4 << 10).skip(1).step_by(3) {
-                if page.iter().any(|byte| *byte != 0) {
+                if *page != [0; 4 << 10][..page.len()] {
                     page[100] ^= 1;
                     n_damaged += 1;
                 }
