@@ -1,56 +1,62 @@
-# Remembers which parts of `.ci/run --full` have passed on which commit, so that an interrupted run continues. Sourced by `.ci/run`.
+# Remembers on which files each part has passed. The files are those in the index of the current repository. Sourced by `.ci/run`.
 
-# A line for each pass: the part, the commit, the date and the seconds.
-ledger="$cache/passed-parts"
-manual_paths=(':!*.md' ':!docs/images' ':!docs/performance.json')
+# A line for each pass: the part, the digest of its files, the commit, the date and the seconds.
+ledger="$cache/passes"
+# From the lowest to the highest. A pass counts for its own level and for the lower ones.
+levels=(change full release)
+parts=()
+declare -A first_level paths
 
-# Prints the commit that is checked out, or nothing if any file differs from that commit.
-clean_commit() {
-    if [[ -z "$(git status --porcelain)" ]]; then
-        git rev-parse --short=8 HEAD
-    fi
+# part NAME LEVEL PATHSPEC...: declares the function `part_NAME` as a part of this level and the higher ones, which checks these paths.
+# The level `always` is `change`, whatever has passed.
+part() {
+    parts+=("$1")
+    first_level[$1]="$2"
+    paths[$1]="${*:3}"
 }
 
-# record_pass PART COMMIT SECONDS: COMMIT is what `clean_commit` printed when the part began.
+is_in_level() {
+    case "${first_level[$1]} $level" in
+    "full change" | "release change" | "release full") return 1 ;;
+    esac
+}
+
+# digest PART LEVEL: changes with the content of any file that the part checks at that level.
+digest() {
+    local own pathspecs
+    read -ra own <<<"${paths[$1]}"
+    case "${first_level[$1]} $2" in
+    *" release") pathspecs=(.) ;;
+    "change full") pathspecs=("${own[@]}" src) ;;
+    *) pathspecs=("${own[@]}") ;;
+    esac
+    {
+        echo "$2 $(rustc --version)"
+        git ls-files --stage -- "${pathspecs[@]}" "${common_paths[@]}"
+    } | git hash-object --stdin
+}
+
+# record_pass PART SECONDS
 record_pass() {
-    if [[ -z "$2" || "$2" != "$(clean_commit)" ]]; then
-        echo "ci: the part $1 has passed, but is not recorded, because files had uncommitted changes or changed during the run"
-        return
-    fi
+    local commit counted
+    commit="$(git rev-parse --short=8 HEAD)$(git diff --cached --quiet || echo +changes)"
     mkdir -p "$(dirname "$ledger")"
-    echo "$1 $2 $(date +%F) $3" >>"$ledger"
-}
-
-# is_current PART COMMIT: whether all files that the part checks are as in that commit.
-is_current() {
-    local paths=(.)
-    if [[ " ${manual_parts[*]} " != *" $1 "* ]]; then
-        paths+=("${manual_paths[@]}")
-    fi
-    git diff --quiet "$2" -- "${paths[@]}" 2>/dev/null && [[ -z "$(git ls-files --others --exclude-standard -- "${paths[@]}")" ]]
-}
-
-# passes PART: prints the commit, the date and the seconds of each pass, the newest first.
-passes() {
-    if [[ -f "$ledger" ]]; then
-        sed -n "s/^$1 //p" "$ledger" | tac
-    fi
+    for counted in "${levels[@]}"; do
+        echo "$1 $(digest "$1" "$counted") $commit $(date +%F) $2" >>"$ledger"
+        # The parts that always run are the same at every level.
+        if [[ "$counted" == "$level" && "${first_level[$1]}" != always ]]; then
+            break
+        fi
+    done
 }
 
 # current_pass PART: prints the newest pass that holds for today's files. Fails if there is none.
 current_pass() {
-    local commit rest
-    while read -r commit rest; do
-        if is_current "$1" "$commit"; then
-            echo "$commit $rest"
-            return
-        fi
-    done < <(passes "$1")
-    return 1
+    grep -s "^$1 $(digest "$1" "$level") " "$ledger" | tail -n 1 | grep .
 }
 
-has_passed() {
-    current_pass "$1" >/dev/null
+is_due() {
+    [[ "${first_level[$1]} $level" == "always change" ]] || ! current_pass "$1" >/dev/null
 }
 
 # print_status PART...: fails unless every part has passed.
@@ -58,11 +64,10 @@ print_status() {
     local part pass commit date seconds status=0
     for part in "$@"; do
         if pass="$(current_pass "$part")"; then
-            read -r commit date seconds <<<"$pass"
+            read -r _ _ commit date seconds <<<"$pass"
             printf 'ci: %-12s passed on %s (%s, %d s)\n' "$part" "$commit" "$date" "$seconds"
         else
-            read -r commit _ <<<"$(passes "$part")"
-            printf 'ci: %-12s TO RUN%s\n' "$part" "${commit:+: files have changed since it passed on $commit}"
+            printf 'ci: %-12s TO RUN\n' "$part"
             status=1
         fi
     done

@@ -5,30 +5,44 @@ cache="${ELACSYM_TEST_CACHE:-$HOME/.cache/elacsym-tests}"
 export PYTHONPYCACHEPREFIX="$cache/bytecode"
 # Containers often set this, and each process would then compile all that it imports, the standard library too.
 unset PYTHONDONTWRITEBYTECODE
+uv_version=0.14.1
 
-# environment NAME REQUIREMENT...: makes a virtual environment and prints its folder. The stamp names what is installed, so
-# a changed requirement makes a new one.
+# install_once FOLDER COMMAND...: runs the command, which fills the folder, unless it has done so before. Suites that run side by side
+# wait for each other.
+install_once() {
+    mkdir -p "$(dirname "$1")"
+    {
+        flock 7
+        if [[ ! -f "$1/ready" ]]; then
+            rm -rf "$1"
+            "${@:2}" >&2 || return
+            touch "$1/ready"
+        fi
+    } 7>"$1.lock"
+}
+
+# uv unpacks each package once for all environments.
+make_environment() {
+    local tools="$cache/uv-$uv_version"
+    install_once "$tools" python3 -m pip install --quiet --no-compile --disable-pip-version-check --root-user-action ignore \
+        --target "$tools" "uv==$uv_version" || return
+    local -x UV_CACHE_DIR="$cache/uv" UV_SYSTEM_CERTS=1 UV_PYTHON_DOWNLOADS=never
+    python3 -m venv --without-pip "$1" && "$tools/bin/uv" pip install --quiet --no-config --python "$1" "${@:2}"
+}
+
+# environment NAME REQUIREMENT...: makes a virtual environment and prints its folder. A changed requirement makes a new one.
 environment() {
     local venv="$cache/$1-$(printf '%s ' "${@:2}" | cksum | cut -d' ' -f1)"
-    if [[ ! -f "$venv/ready" ]]; then
-        rm -rf "$venv"
-        mkdir -p "$cache"
-        python3 -m venv "$venv"
-        "$venv/bin/pip" install --quiet --no-compile --disable-pip-version-check "${@:2}" >&2
-        touch "$venv/ready"
-    fi
-    printf '%s' "$venv"
+    install_once "$venv" make_environment "$venv" "${@:2}" && printf '%s' "$venv"
+}
+
+install_node_packages() {
+    mkdir "$2" && cp "$1/package.json" "$1/package-lock.json" "$2/" &&
+        (cd "$2" && npm ci --silent --ignore-scripts --no-audit --no-fund)
 }
 
 # node_packages FOLDER: installs what FOLDER/package-lock.json pins, and prints the folder that holds `node_modules`.
 node_packages() {
     local packages="$cache/node-$(cksum <"$1/package-lock.json" | cut -d' ' -f1)"
-    if [[ ! -f "$packages/ready" ]]; then
-        rm -rf "$packages"
-        mkdir -p "$packages"
-        cp "$1/package.json" "$1/package-lock.json" "$packages/"
-        (cd "$packages" && npm ci --silent --ignore-scripts --no-audit --no-fund >&2) || return
-        touch "$packages/ready"
-    fi
-    printf '%s' "$packages"
+    install_once "$packages" install_node_packages "$1" "$packages" && printf '%s' "$packages"
 }

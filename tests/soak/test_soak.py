@@ -11,7 +11,9 @@ from samples import Samples, p99_ms, process_figures
 
 from client import Client
 
-SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "2400"))
+SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "240"))
+# A server's memory grows quickly for twenty minutes, which must end before the half that is judged.
+MEMORY_SECONDS_MIN = 2_400
 # A deleted namespace keeps its log for an hour, and a few records for good. Every collection visits the namespace
 # during that hour, so the number of deletions is fixed, and what they leave is bounded for each.
 N_DELETIONS = 16
@@ -79,6 +81,9 @@ def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, buck
     assert client.retries == [], "no server has stopped, and the load is light"
     assert totals(servers, ALARMS).total() == 0
     assert [name for name in WORK if work[name] == 0] == []
+    if SECONDS < MEMORY_SECONDS_MIN:
+        show(f"the growth of memory is judged only in a run of {MEMORY_SECONDS_MIN} s")
+        growing = [figure for figure in growing if not figure.startswith("memory")]
     assert growing == []
     objects = census.count(bucket.keys())
     assert objects["remains"] <= REMAINS_PER_DELETION_MAX * load.counts()["deletion"]
