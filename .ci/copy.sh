@@ -3,14 +3,18 @@
 
 # snapshot CLONE GIT_DIR: makes a repository with the clone's history, whose index has today's files: changed and untracked ones too.
 snapshot() {
-    local scratch
+    local scratch excluded
     scratch="$(mktemp -d)"
     git -c advice.detachedHead=false clone --quiet --shared --no-checkout "$1" "$scratch"
     rm -rf "$2"
     mv "$scratch/.git" "$2"
     rmdir "$scratch"
+    excluded="$(git -C "$1" rev-parse --path-format=absolute --git-path info/exclude)"
+    if [[ -f "$excluded" ]]; then
+        install -D "$excluded" "$2/info/exclude"
+    fi
     # A new index knows no times, so every file is read.
-    git --git-dir "$2" read-tree HEAD
+    git -C "$1" ls-files --stage -z | git --git-dir "$2" update-index -z --index-info
     git --git-dir "$2" --work-tree "$1" add --all
 }
 

@@ -1,7 +1,7 @@
 # Remembers on which files each part has passed. The files are those in the index of the current repository. Sourced by `.ci/run`.
 
-# A line for each pass: the part, the digest of its files, the commit, the date and the seconds.
-ledger="$cache/passes"
+# A line for each run of a part: the part, the digest of its files, the outcome, the commit, the date and the seconds.
+ledger="$cache/outcomes"
 # From the lowest to the highest. A pass counts for its own level and for the lower ones.
 levels=(change full release)
 parts=()
@@ -36,40 +36,42 @@ digest() {
     } | git hash-object --stdin
 }
 
-# record_pass PART SECONDS
-record_pass() {
+# record PART OUTCOME SECONDS: any outcome but `passed` cancels the earlier passes on these files, at all levels.
+record() {
     local commit counted
     commit="$(git rev-parse --short=8 HEAD)$(git diff --cached --quiet || echo +changes)"
     mkdir -p "$(dirname "$ledger")"
     for counted in "${levels[@]}"; do
-        echo "$1 $(digest "$1" "$counted") $commit $(date +%F) $2" >>"$ledger"
+        echo "$1 $(digest "$1" "$counted") $2 $commit $(date +%F) $3" >>"$ledger"
         # The parts that always run are the same at every level.
-        if [[ "$counted" == "$level" && "${first_level[$1]}" != always ]]; then
+        if [[ "$2 $counted" == "passed $level" && "${first_level[$1]}" != always ]]; then
             break
         fi
     done
 }
 
-# current_pass PART: prints the newest pass that holds for today's files. Fails if there is none.
-current_pass() {
-    grep -s "^$1 $(digest "$1" "$level") " "$ledger" | tail -n 1 | grep .
+# last_run PART: prints the outcome and the rest of the newest line for today's files, if there is one.
+last_run() {
+    grep -s "^$1 $(digest "$1" "$level") " "$ledger" | tail -n 1 | cut -d' ' -f3- || true
 }
 
 is_due() {
-    [[ "${first_level[$1]} $level" == "always change" ]] || ! current_pass "$1" >/dev/null
+    [[ "${first_level[$1]} $level" == "always change" || "$(last_run "$1")" != "passed "* ]]
 }
 
 # print_status PART...: fails unless every part has passed.
 print_status() {
-    local part pass commit date seconds status=0
+    local part outcome commit date seconds status=0
     for part in "$@"; do
-        if pass="$(current_pass "$part")"; then
-            read -r _ _ commit date seconds <<<"$pass"
-            printf 'ci: %-12s passed on %s (%s, %d s)\n' "$part" "$commit" "$date" "$seconds"
-        else
-            printf 'ci: %-12s TO RUN\n' "$part"
-            status=1
-        fi
+        read -r outcome commit date seconds <<<"$(last_run "$part")"
+        printf 'ci: %-12s ' "$part"
+        case "$outcome" in
+        passed) echo "passed on $commit ($date, $seconds s)" ;;
+        failed) echo "TO RUN: it failed on these files" ;;
+        skipped) echo "TO RUN: it passed on these files, but skipped a test" ;;
+        *) echo "TO RUN" ;;
+        esac
+        [[ "$outcome" == passed ]] || status=1
     done
     return "$status"
 }

@@ -110,7 +110,8 @@ part_tests() {
 
 # The suites. With --full, each of them also checks all of `src`.
 
-part python change src/python src/api src/documents "${http[@]}" pyproject.toml deploy/release tests/python tests/client/python "${processes[@]}"
+part python change src/{python,api,documents,store/runtime} "${http[@]}" pyproject.toml deploy/release tests/{python,guides,client/python} \
+    "${processes[@]}"
 part_python() {
     if [[ "$level" == release ]]; then
         need_services
@@ -121,7 +122,7 @@ part_python() {
     fi
 }
 
-part guides change README.md docs ':!docs/decisions' ':!docs/format' ':!docs/internals' examples/notebook.ipynb tests/guides tests/python \
+part guides change README.md docs ':!docs/decisions' ':!docs/format' ':!docs/internals' examples/notebook.ipynb tests/{guides,python,client} \
     "${engine[@]}" src/{api,documents,evaluator,exporter,importer,python} "${http[@]}" "${commands[@]}" src/server/cli/{demo,doctor,import}
 part_guides() {
     need_quick_build
@@ -142,7 +143,8 @@ part_console() {
 }
 
 part protocols change proto src/server/{grpc,mcp,observability,http/peers} src/api src/core/fleet src/engine/{fleet_member,peers,read/shards} \
-    src/engine/write/forward.rs "${http[@]}" deploy/nginx docs/grpc.md tests/{protocols,guides,client/python} "${processes[@]}"
+    src/engine/write/forward.rs src/server/cli/mcp{,_args,_folder}.rs "${http[@]}" deploy/nginx benches/fleet docs/grpc.md \
+    tests/{protocols,guides,client/python} "${processes[@]}"
 part_protocols() {
     need_grpc_tools
     need_quick_build
@@ -150,7 +152,7 @@ part_protocols() {
 }
 
 part qdrant change src/qdrant src/server/grpc/qdrant src/importer/collection src/client "${engine[@]}" src/api "${http[@]}" \
-    docs/qdrant.md docs/guides/from-qdrant.md tests/qdrant "${processes[@]}"
+    src/server/cli/demo docs/qdrant.md docs/guides/from-qdrant.md tests/qdrant "${processes[@]}"
 part_qdrant() {
     ELACSYM_TEST_REQUESTS="$(by_level 2000 100000 100000)" on_build_of_level "tests/qdrant/run" tests/qdrant/run
 }
@@ -164,7 +166,7 @@ part_limits() {
 }
 
 part postgres change src/follower src/client src/server/cli/follow.rs ':(glob)src/**/position.rs' src/engine/write/replace.rs \
-    src/engine/namespace/freshness.rs docs/reference/postgres.md tests/postgres "${processes[@]}"
+    src/engine/namespace/freshness.rs src/api/{wire/write,service/writes.rs} docs/reference/postgres.md tests/postgres "${processes[@]}"
 part_postgres() {
     if [[ "$level" != change ]]; then
         export ELACSYM_TEST_SECONDS="$(by_level "" 180 1800)"
@@ -181,7 +183,7 @@ part_analytics() {
     on_build_of_level "tests/analytics/run" tests/analytics/run $(by_level "" --full --full)
 }
 
-part examples change examples "${engine[@]}" src/api "${http[@]}"
+part examples change examples "${engine[@]}" src/api src/server/cli/demo "${http[@]}"
 part_examples() {
     need_quick_build
     step "examples/run" examples/run
@@ -198,7 +200,7 @@ part_budgets() {
     fi
 }
 
-part ci change tests/ci
+part ci change tests/ci tests/python/environment.sh
 part_ci() {
     step "tests/ci/run" tests/ci/run
 }
@@ -216,14 +218,14 @@ part_simulator() {
     step "all seeds" env ELACSYM_TEST_SIM=full cargo test --no-fail-fast --test sim --test mixed
 }
 
-part exhaustive full "${engine[@]}" src/api tests/{model,compat,golden} 'tests/api/places*' 'tests/api/recall*' tests/api/referee
+part exhaustive full "${engine[@]}" src/api "${http[@]}" tests/{model,compat,golden,api}
 part_exhaustive() {
     step "model checker, flipped bytes" env ELACSYM_TEST_MODEL=long ELACSYM_TEST_FLIPS=all cargo test --no-fail-fast --test model --test compat
     step "storage independence, recall, reference model" env ELACSYM_TEST_PLACES=3000 ELACSYM_TEST_RECALL_ROWS=150000 \
         ELACSYM_TEST_REFEREE=300000 cargo test --test api -- places:: recall::filters referee::
 }
 
-part guards full "${engine[@]}" src/api "${http[@]}" 'tests/api/memory*' tests/api/models
+part guards full "${engine[@]}" src/api "${http[@]}" tests/api
 part_guards() {
     # One at a time, since they time the responses of another namespace.
     step "at full size" env ELACSYM_TEST_PROMPT=1 ELACSYM_TEST_GROWTH=full \
@@ -231,14 +233,14 @@ part_guards() {
 }
 
 part deployment full deploy grafana config docker-compose.yml Dockerfile "${engine[@]}" src/server/{observability,http/peers} "${http[@]}" \
-    "${commands[@]}" docs/guides/scale-to-zero.md tests/deployment tests/client/node
+    "${commands[@]}" docs/{alerts,guides/scale-to-zero}.md tests/deployment tests/client/node
 part_deployment() {
     need_services
     need_quick_build
     step "tests/deployment/run" tests/deployment/run
 }
 
-part stores full "${engine[@]}" tests/s3 tests/kill/bucket.rs
+part stores full "${engine[@]}" src/api "${http[@]}" tests/{s3,api,kill}
 part_stores() {
     step "tests/s3/run" tests/s3/run
 }

@@ -41,7 +41,7 @@ skips() {
 }
 
 run_part() {
-    local part="$1" began="$SECONDS" status
+    local part="$1" began="$SECONDS" status outcome=passed
     set +e
     (set -e && "part_${part//-/_}")
     status=$?
@@ -51,42 +51,45 @@ run_part() {
     fi
     # The tests that wait for a store get one in the part `stores`.
     if [[ -n "$(skips "$logs/$part/output" | grep -v "ELACSYM_TEST_STORE_URL unset")" ]]; then
-        # Never recorded, so the part runs, and names the test, until the test can run.
+        outcome=skipped
         if [[ "$level" != change ]]; then
             echo "$part: a test was skipped" >>"$logs/$part/failures"
         fi
-    elif [[ ! -e "$logs/$part/failures" ]]; then
-        record_pass "$part" "$((SECONDS - began))"
     fi
+    if [[ -e "$logs/$part/failures" ]]; then
+        outcome=failed
+    fi
+    record "$part" "$outcome" "$((SECONDS - began))"
     touch "$logs/$part/ended"
 }
 
-# work PART...: runs each part that no other worker has taken.
+# work NUMBER PART...: runs each part that no other worker has taken. Only the first worker prints before a part has ended.
 work() {
     local part
-    for part in "$@"; do
-        if mkdir "$logs/$part" 2>/dev/null; then
+    for part in "${@:2}"; do
+        mkdir "$logs/$part" 2>/dev/null || continue
+        if (($1 == 0)); then
             run_part "$part"
+        else
+            run_part "$part" >"$logs/$part/log" 2>&1
+            cat "$logs/$part/log"
         fi
     done
 }
 
-# run_parts N_WORKERS PART...: the output of the first worker appears at once, and that of the others at the end.
+# run_parts N_WORKERS PART...
 run_parts() {
     local number part
     workers=()
     trap 'kill -- "${workers[@]/#/-}" 2>/dev/null; wait; echo "ci: STOPPED after $SECONDS s"; exit 1' INT TERM HUP
     # Each worker gets a process group, so that all that it has started can be stopped.
     set -m
-    work "${@:2}" </dev/null &
-    workers+=($!)
-    for ((number = 1; number < $1; number++)); do
-        work "${@:2}" </dev/null >"$logs/worker.$number" 2>&1 &
+    for ((number = 0; number < $1; number++)); do
+        work "$number" "${@:2}" </dev/null &
         workers+=($!)
     done
     set +m
     wait
-    cat "$logs"/worker.* 2>/dev/null || true
     for part in "${@:2}"; do
         if [[ ! -e "$logs/$part/ended" ]]; then
             mkdir -p "$logs/$part"

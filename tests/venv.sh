@@ -1,6 +1,6 @@
 # Cached Python environments and Node packages, for the scripts that source this file.
 
-cache="${ELACSYM_TEST_CACHE:-$HOME/.cache/elacsym-tests}"
+cache="$(realpath -m "${ELACSYM_TEST_CACHE:-$HOME/.cache/elacsym-tests}")"
 # The tests import a small part of what they install, so a module is compiled at its first use, and outside the clone.
 export PYTHONPYCACHEPREFIX="$cache/bytecode"
 # Containers often set this, and each process would then compile all that it imports, the standard library too.
