@@ -63,6 +63,9 @@ def reads(client):
     for request in [
         {"query": [1.0, 0.6], "using": "dense", "query_filter": RECENT, "with_vectors": True},
         {"query": [2.2, 0.0], "using": "far", "score_threshold": 3.0, "offset": 1, "with_payload": ["kind"]},
+        # Close to the scores 2.973 and 0.957, on either side.
+        *({"query": [2.2, 0.0], "using": "far", "score_threshold": limit} for limit in (2.97, 2.98)),
+        *({"query": [1.0, 0.6], "using": "dense", "score_threshold": limit} for limit in (0.95, 0.96)),
         {"query": [[1.0, 0.5], [-1.0, 1.0]], "using": "tokens", "with_vectors": ["tokens"]},
         {"query": words, "using": "words", "limit": 3},
         {"query": 2, "using": "dense", "limit": 3},
