@@ -5,7 +5,7 @@
 snapshot() {
     local scratch excluded
     scratch="$(mktemp -d)"
-    git -c advice.detachedHead=false clone --quiet --shared --no-checkout "$1" "$scratch"
+    git -c init.defaultBranch=main clone --quiet --shared --no-checkout "$1" "$scratch"
     rm -rf "$2"
     mv "$scratch/.git" "$2"
     rmdir "$scratch"
