@@ -8,7 +8,7 @@ parts=()
 declare -A first_level paths
 
 # part NAME LEVEL PATHSPEC...: declares the function `part_NAME` as a part of this level and the higher ones, which checks these paths.
-# The level `always` is `change`, whatever has passed.
+# A part of the level `always` belongs to all levels, and plain `.ci/run` runs it even if it has passed on these files.
 part() {
     parts+=("$1")
     first_level[$1]="$2"

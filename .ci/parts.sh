@@ -3,7 +3,7 @@
 # Every part depends on these paths.
 common_paths=(.ci .cargo Cargo.toml Cargo.lock tests/venv.sh)
 engine=(src/{macros,types,vector,store,core,engine})
-# Without the folders below them, which have suites of their own.
+# These two lists leave out the subfolders of the server, such as the console, which the parts name one by one.
 http=(':(glob)src/server/*.rs' ':(glob)src/server/http/*.rs')
 commands=(src/client ':(glob)src/server/cli/*.rs')
 # The modules that start servers for the suites in Python.
