@@ -37,7 +37,7 @@ jobs:
     steps:
       - name: Keep the line endings of the repository
         run: git config --global core.autocrlf false
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Install the Rust of the Dockerfile
@@ -54,7 +54,7 @@ jobs:
         with:
           node-version: "26"
       - if: runner.os == 'Linux'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       - if: runner.os == 'Linux'
         run: .ci/run
       - if: runner.os == 'macOS'

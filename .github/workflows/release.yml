@@ -31,7 +31,7 @@ jobs:
     steps:
       - name: Keep the line endings of the repository
         run: git config --global core.autocrlf false
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
@@ -78,7 +78,7 @@ jobs:
           trap 'kill "$server"' EXIT
           curl --silent --show-error --fail --retry 30 --retry-delay 1 --retry-all-errors --max-time 30 \
             http://127.0.0.1:3000/v1/namespaces/books/documents/1
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.platform }}
           path: target/dist/
@@ -95,7 +95,7 @@ jobs:
           - { platform: linux-x86_64, runner: ubuntu-24.04 }
           - { platform: linux-arm64, runner: ubuntu-24.04-arm }
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Build
@@ -117,7 +117,7 @@ jobs:
           cd target/dist
           docker save elacsym | gzip >"elacsym-image-$PLATFORM.tar.gz"
           sha256sum elacsym-image-* >SHA256SUMS
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: image-${{ matrix.platform }}
           path: target/dist/

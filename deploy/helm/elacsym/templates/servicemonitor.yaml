@@ -17,5 +17,6 @@ spec:
     matchExpressions:
       - {key: app.kubernetes.io/component, operator: In, values: [query, indexer, follower]}
   endpoints:
-    - {port: http, path: /metrics, interval: {{ .Values.serviceMonitor.interval }}}
+    # Otherwise the namespace of Kubernetes would take the place of the metrics' label `namespace`.
+    - {port: http, path: /metrics, honorLabels: true, interval: {{ .Values.serviceMonitor.interval }}}
 {{- end }}
