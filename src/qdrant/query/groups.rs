@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::Hit;
 use super::stage::{Ranking, Search};
 use crate::collection::{Collection, PAYLOAD};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::field::Field;
 use crate::filter::{at, not};
 use crate::point::{PointId, has_id};
@@ -19,9 +19,10 @@ use crate::types::filter::{Filter, JsonTest};
 use crate::types::json::JsonPath;
 
 const DEFAULT_GROUP_SIZE: usize = 3;
-/// Points of a search for each place in the result, and the searches for further groups.
+/// Points of a search for each place in the result.
 const POINTS_PER_PLACE: usize = 2;
-const ROUNDS_MAX: usize = 32;
+/// Searches that may find no further group, as when the best points have only values that form none.
+const IDLE_ROUNDS_MAX: usize = 32;
 
 /// The groups so far, in the order of their best points.
 #[derive(Default)]
@@ -190,7 +191,8 @@ async fn fill(
 ) -> Result<()> {
     let limit = groups.search_limit().min(collection.rows_max());
     let mut seen = Vec::new();
-    for round in 0..ROUNDS_MAX {
+    let mut n_idle_rounds = 0;
+    for round in 0.. {
         // This filter visits every distinct value, and the best points mostly have a key anyway.
         let has_new_key = (round > 0 || !search.stage.earlier.is_empty())
             .then(|| at(&groups.path, JsonTest::NoneOf(groups.keys())));
@@ -211,6 +213,12 @@ async fn fill(
         }
         if hits.len() < limit || groups.hits.len() == groups.limit {
             break;
+        }
+        n_idle_rounds += usize::from(groups.hits.len() == n_earlier);
+        if n_idle_rounds == IDLE_ROUNDS_MAX {
+            return Err(Error::invalid(
+                "`group_by`: too many of the best points have values that form no group: expected texts or integers, so filter the others out",
+            ));
         }
         seen.extend(
             hits.iter()
