@@ -1,7 +1,7 @@
 """The copy of a table beside the import of its rows, a large transaction, and the lag: benches/run postgres FOLDER URL
 
 FOLDER is the set `passages-256` of docs/testing.md. URL names an empty database on this machine, with
-`wal_level = logical`. Needs `psql` and `pgbench`.
+`wal_level = logical` and a `max_slot_wal_keep_size`. Needs `psql` and `pgbench`.
 """
 
 import argparse

@@ -8,6 +8,7 @@ use super::Follower;
 use super::postgres::{
     Backend, Lookout, Publication, create_trigger_sql, drop_trigger_sql, publish_generated_sql,
 };
+use super::replica::Replicas;
 use crate::error::{Error, Result};
 use crate::runtime::clock::sleep_ms;
 
@@ -16,6 +17,38 @@ const PUBLICATION_POLL_MS: u64 = 100;
 const RETRY_MS: u64 = 1_000;
 /// The time between two looks at the locks, milliseconds. It is well below PostgreSQL's default `deadlock_timeout`.
 const LOCK_POLL_MS: u64 = 250;
+
+/// Refuses to begin following a table while that can stop the application, unless the risks are accepted. A table that is followed
+/// already continues. Errors: `InvalidRequest` with the SQL that removes the risks; `Unavailable`.
+pub(super) async fn check_risks(follower: &Follower<'_>, keeps_all_wal: bool) -> Result<()> {
+    if follower.args.accept_risks {
+        return Ok(());
+    }
+    let name = &follower.plan.slot;
+    let trigger = follower.lookout.trigger_status(name).await?;
+    let mut steps = String::new();
+    if keeps_all_wal {
+        steps += "\n  -- Otherwise the slot of a stopped follower fills the disk. Choose a size that the disk can spare.\
+                  \n  ALTER SYSTEM SET max_slot_wal_keep_size = '10GB';\n  SELECT pg_reload_conf();";
+    }
+    if !trigger.exists && !trigger.is_superuser {
+        steps += "\n  -- Otherwise a migration can make UPDATE and DELETE fail. This needs a superuser.\n  ";
+        steps += &create_trigger_sql(name);
+        steps += ";";
+    }
+    if steps.is_empty()
+        || !Replicas::find(follower.client, &follower.plan.name)
+            .await?
+            .all
+            .is_empty()
+    {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "following {} could stop your application. Pass --accept-risks, or as an administrator of the database, run:{steps}",
+        follower.plan.table
+    )))
+}
 
 /// Creates the event trigger, or tells an administrator how to. The table is followed either way.
 pub(super) async fn install_trigger(follower: &Follower<'_>) -> Result<()> {

@@ -177,11 +177,11 @@ impl Follower<'_> {
             return Err(reason);
         }
         let mapping = self.map(&table, self.charset(&mut database).await?)?;
-        if database
+        let keeps_all_wal = database
             .check_setup(&table, &mapping.columns, all_slots)
-            .await?
-            && all_slots.first() == Some(&self.plan.slot.as_str())
-        {
+            .await?;
+        guard::check_risks(self, keeps_all_wal).await?;
+        if keeps_all_wal && all_slots.first() == Some(&self.plan.slot.as_str()) {
             self.warn(format_args!(
                 "while no follower runs, its slot keeps WAL until the disk is full: set `max_slot_wal_keep_size`, or end it with --stop"
             ));

@@ -126,6 +126,10 @@ fn shorten(text: &str) -> String {
 }
 
 impl ColumnMap {
+    pub(super) fn column_of(&self, attribute: &Attribute) -> &Column {
+        &self.columns[attribute.column]
+    }
+
     /// Errors: `InvalidRequest` for flags that do not fit the table.
     pub(super) fn new(plan: &Plan<'_>, table: &Table, charset: Arc<Charset>) -> Result<Self> {
         let columns = chosen_columns(plan, table)?;

@@ -1,6 +1,6 @@
 //! The notes on what the table shows and its namespace does not. Pure.
 
-use super::changes::Key;
+use super::changes::{Batch, Field, Key};
 use super::mapping::{Attribute, ColumnMap};
 use super::plan::Plan;
 use super::postgres::Table;
@@ -8,6 +8,8 @@ use crate::types::limits::FILTERABLE_VALUE_BYTES_MAX;
 
 /// The tables that a note on inheritance names.
 const CHILDREN_MAX: usize = 10;
+/// The significant digits that a float always keeps.
+const FLOAT_DIGITS_MAX: usize = 15;
 
 pub(super) const HIDDEN_ID: &str = "the column `id` is no attribute, and a document's id above 64 bytes ends in a hash, so a result may not lead back to its row: \
     pass --rename id=NAME to keep the column";
@@ -56,4 +58,35 @@ pub(super) fn long_text(plan: &Plan<'_>, attribute: &Attribute, key: &Key) -> St
         To have them again, shorten such texts, and then POST {{{}:{declaration}}} to /v1/namespaces/{}/schema",
         attribute.name, attribute.label, plan.name
     )
+}
+
+/// A note for each `numeric` column of which a batch has a value that a float rounds.
+pub(super) fn rounded_numbers(mapping: &ColumnMap, batch: &Batch) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (place, attribute) in mapping.attributes.iter().enumerate() {
+        let column = mapping.column_of(attribute);
+        if column.base_type != "numeric"
+            || attribute.kind.declaration()["type"]
+                .as_str()
+                .is_none_or(|name| !name.ends_with("float"))
+        {
+            continue;
+        }
+        let versions = batch.rows.values().flatten();
+        let mut fields = versions.filter_map(|version| version.fields.get(place));
+        if fields.any(
+            |field| matches!(field, Field::Json(numbers) if numbers.split(',').any(is_rounded)),
+        ) {
+            notes.push(format!(
+                "the column `{0}` has a number of more than {FLOAT_DIGITS_MAX} digits, which is rounded: pass --as-string {0} to keep every digit",
+                column.name
+            ));
+        }
+    }
+    notes
+}
+
+fn is_rounded(number: &str) -> bool {
+    let digits = number.trim_matches(|letter| !('1'..='9').contains(&letter));
+    digits.bytes().filter(u8::is_ascii_digit).count() > FLOAT_DIGITS_MAX
 }

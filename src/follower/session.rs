@@ -218,6 +218,9 @@ impl Session<'_> {
             if rows.any(|(key, version)| version.is_some() && mapping.hides_key(key)) {
                 follower.say_once(notes::HIDDEN_ID.to_owned());
             }
+            for note in notes::rounded_numbers(mapping, batch) {
+                follower.say_once(note);
+            }
             for (place, key) in &long_texts {
                 if told_texts.insert(*place, key.clone()).is_none() {
                     let note = notes::long_text(&follower.plan, &mapping.attributes[*place], key);

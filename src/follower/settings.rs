@@ -1,5 +1,6 @@
 //! Hands what was set by hand on the served copy of a table to the next copy.
 
+use elacsym_client::{Admin, if_found};
 use serde_json::{Map, Value, json};
 
 use super::analysis::Samples;
@@ -77,6 +78,7 @@ enum SettingKind {
     Synonyms,
     Compaction,
     Distribution,
+    Quotas,
 }
 
 impl SettingKind {
@@ -85,25 +87,32 @@ impl SettingKind {
             Self::Synonyms => "synonyms",
             Self::Compaction => "compaction settings",
             Self::Distribution => "pinning and shards",
+            Self::Quotas => "quotas",
         }
     }
 
-    async fn read(self, replica: &Replica) -> Result<Value> {
+    async fn read(self, admin: &Admin, replica: &Replica) -> Result<Value> {
         match self {
             Self::Synonyms => replica.namespace.synonyms().await,
             Self::Compaction => replica.namespace.compaction().await,
             Self::Distribution => Ok(distribution(&replica.namespace.metadata().await?)),
+            Self::Quotas => {
+                let tenant = if_found(admin.tenant(replica.name().as_str()).await)?;
+                Ok(tenant.unwrap_or_default()["quotas"].clone())
+            }
         }
     }
 
-    async fn copy(self, old: &Replica, new: &Replica) -> Result<()> {
-        let Some(body) = changes(&self.read(old).await?, &self.read(new).await?) else {
+    async fn copy(self, admin: &Admin, old: &Replica, new: &Replica) -> Result<()> {
+        let Some(body) = changes(&self.read(admin, old).await?, &self.read(admin, new).await?)
+        else {
             return Ok(());
         };
         let outcome = match self {
             Self::Synonyms => new.namespace.set_synonyms(&body).await,
             Self::Compaction => new.namespace.update_compaction(&body).await,
             Self::Distribution => new.namespace.update_metadata(&body).await,
+            Self::Quotas => admin.set_quotas(new.name().as_str(), &body).await,
         };
         outcome.map(drop)
     }
@@ -123,8 +132,9 @@ pub(super) async fn hand_over(
         SettingKind::Synonyms,
         SettingKind::Compaction,
         SettingKind::Distribution,
+        SettingKind::Quotas,
     ] {
-        match setting.copy(old, new).await {
+        match setting.copy(&follower.client.admin(), old, new).await {
             Err(error) if error.kind() != ErrorKind::Unavailable => follower.say(format_args!(
                 "`{}` lacks the {} of the old copy, so set them again: {}",
                 new.name(),

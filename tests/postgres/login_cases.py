@@ -310,6 +310,7 @@ SERVER_CERTIFICATES = [
     neither(BOUND, "channel_binding=require", certificate="ed25519"),
     only_follow(SCRAM, "signed with Ed25519", certificate="ed25519"),
     only_psql(FULL, "P-256", "P-521", certificate="p521"),
+    only_psql(SCRAM, "sslmode=disable", "P-521", certificate="p521"),
 ]
 
 CASES = [

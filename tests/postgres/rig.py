@@ -25,6 +25,7 @@ class Postgres:
         self.url = f"postgres://app@127.0.0.1:{self.port}/postgres"
         self.run("initdb", "-U", "app", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync")
         self.configure(listen_addresses="127.0.0.1", port=self.port, unix_socket_directories="", wal_level="logical")
+        self.configure(max_slot_wal_keep_size="100GB")
         # The follower must not inherit the last two.
         self.configure(fsync="off", timezone="Asia/Kathmandu", extra_float_digits=-3)
         self.start()
@@ -85,7 +86,8 @@ class Rig:
         kill(self.server.process)
         self.server = self.serve(self.address)
 
-    def command(self, *flags, url=None):
+    def command(self, *flags, url=None, accepts_risks=True):
+        flags += ("--accept-risks",) * accepts_risks
         tables = [] if any(flag.startswith("--table") for flag in flags) else ["--table=public.items"]
         return [BINARY, "follow", url or self.postgres.url, f"--url={self.server.url}", *tables, *flags]
 

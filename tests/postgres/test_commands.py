@@ -140,3 +140,49 @@ def test_stop_ends_all_followers_and_leaves_only_the_documents(rig):
     kill(rig.server.process)
     assert "dropped the slot" in rig.run("--stop", status=1)
     assert_untouched(rig)
+
+
+@pytest.mark.quick
+def test_first_start_is_refused_while_it_could_stop_the_application(rig):
+    rig.sql(f"{TABLE}; create role follower login replication; alter table items owner to follower")
+    rig.sql("grant create on database postgres to follower")
+    options = dict(url=rig.postgres.url.replace("app@", "follower@"), accepts_risks=False)
+
+    def set_limit(size):
+        rig.sql(f"alter system set max_slot_wal_keep_size = '{size}'")
+        rig.sql("select pg_reload_conf()")
+
+    set_limit("-1")
+    told = rig.run(status=2, **options)
+    assert "--accept-risks" in told and "max_slot_wal_keep_size" in told and "CREATE EVENT TRIGGER" in told
+    assert not rig.sql("select slot_name from pg_replication_slots")
+    for line in told.splitlines()[1:]:
+        if line.startswith("  ") and "--" not in line[:4]:
+            rig.sql(line)
+    kill(rig.follow(**options))
+    set_limit("-1")
+    rig.follow(**options)
+
+
+@pytest.mark.quick
+def test_new_copy_has_the_quotas_of_the_old_one(rig):
+    rig.sql(TABLE)
+    rig.follow()
+    rig.documents()
+    old = rig.copy_name()
+    rig.send("PUT", f"/v1/admin/namespaces/{old}/quotas", {"max_results_per_query": 2})
+    rig.sql("alter table items add column extra int default 7")
+    eventually(lambda: rig.copy_name() != old)
+    rig.server.post("/v2/namespaces/items/query", {"rank_by": ["id", "asc"], "limit": 3}, status=429)
+
+
+@pytest.mark.quick
+def test_first_rounded_number_of_a_column_is_reported(rig):
+    rig.sql("create table items (id int primary key, price numeric, ratio float8)")
+    rig.sql("insert into items values (1, 1234567890.12345000000, 0.1234567890123456)")
+    follower = rig.follow()
+    assert rig.documents() and "rounded" not in follower.log.read_text()
+    for id in (2, 3):
+        rig.sql(f"insert into items values ({id}, 1234567890.123456, 0)")
+        assert id in rig.documents()
+    assert follower.log.read_text().count("--as-string price") == 1

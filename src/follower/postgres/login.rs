@@ -112,6 +112,17 @@ impl Login<'_> {
         }
         let handshake = Handshake::prepare(options, host)?;
         let channel = handshake.perform(host, socket).await.map_err(|error| {
+            // Where `psql` would encrypt, nobody expects plain text.
+            if options.mode == TlsMode::Prefer
+                && tls::is_incompatible(&error)
+                && let Some(cause) = tls::explain(host, &error)
+            {
+                let message = format!(
+                    "{}; to connect without TLS, set `sslmode=disable`",
+                    cause.message()
+                );
+                return Failure::Final(Error::invalid(message));
+            }
             Failure::OfTransport(tls::explain(host, &error).unwrap_or_else(|| {
                 let hint = if options.is_direct {
                     ", and `sslnegotiation=direct` needs version 17"

@@ -121,6 +121,21 @@ fn read_identity(options: &TlsOptions, provider: &CryptoProvider) -> Result<Opti
     Ok(Some(CertifiedKey::new(chain, key)))
 }
 
+/// Whether a handshake has failed for lack of a version, cipher or key type in common, which libpq may well have.
+pub(super) fn is_incompatible(error: &io::Error) -> bool {
+    matches!(
+        error
+            .get_ref()
+            .and_then(|cause| cause.downcast_ref::<rustls::Error>()),
+        Some(
+            rustls::Error::PeerIncompatible(_)
+                | rustls::Error::AlertReceived(
+                    AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion
+                )
+        )
+    )
+}
+
 /// Explains an error of TLS itself, which no retry mends. `None` for a failure of the network.
 pub(super) fn explain(host: &Host, error: &io::Error) -> Option<Error> {
     let cause = error.get_ref()?.downcast_ref::<rustls::Error>()?;
