@@ -111,7 +111,7 @@ pub(crate) struct DocumentArgs {
     /// Seconds that reading or converting one document or spreadsheet may take [default: 300]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) read_timeout: Option<u64>,
-    /// Confirm that the folder was moved: treat it as the folder from which the namespace's chunks were imported before
+    /// Confirm that the folder was moved or renamed: treat it as the folder from which the namespace's chunks were imported before
     #[arg(long)]
     pub(crate) moved: bool,
 }

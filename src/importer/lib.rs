@@ -18,6 +18,7 @@ mod input;
 mod listing;
 mod load_options;
 mod location;
+mod mounts;
 mod path_text;
 mod read_ahead;
 mod rules;

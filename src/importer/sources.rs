@@ -9,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use super::context::Context;
 use super::git::Worktrees;
+use super::mounts::KnownFolders;
 use super::path_text::{from_text, to_text};
 use super::text_files::TextFiles;
 use super::walk::Scope;
@@ -67,6 +68,8 @@ pub(super) struct Matcher<'a> {
     covers_all: bool,
     /// The watched folders that are empty.
     empty_scopes: Vec<&'a Scope>,
+    /// The folders that had files in earlier passes; `None` unless they are watched.
+    known_folders: Option<&'a KnownFolders>,
     /// Tells whether a file has the chunks that are stored for a source.
     is_unchanged: &'a dyn Fn(&str, &Path) -> bool,
     /// The files as typed, by their paths without links.
@@ -91,16 +94,14 @@ impl<'a> Matcher<'a> {
     pub(super) fn new(
         files: &'a TextFiles,
         Context { args, root, .. }: Context<'_>,
+        known_folders: &'a KnownFolders,
         is_unchanged: &'a dyn Fn(&str, &Path) -> bool,
     ) -> Result<Self> {
         let current_folder = root.map_or_else(std::env::current_dir, |root| Ok(root.to_owned()));
         let current_folder = current_folder.map_err(|error| {
             Error::unavailable("the current folder cannot be read").with_source(error)
         })?;
-        let watched_scopes = files
-            .scopes
-            .iter()
-            .filter(|_| args.documents.watch && !args.documents.git);
+        let is_watched = args.documents.watch && !args.documents.git;
         let mut typed_paths: BTreeMap<PathBuf, &Path> = BTreeMap::new();
         for path in &files.paths {
             let earlier_path = typed_paths.entry(real_path(path)).or_insert(path);
@@ -113,7 +114,13 @@ impl<'a> Matcher<'a> {
             current_folder,
             is_moved: args.documents.moved,
             covers_all: args.documents.git,
-            empty_scopes: watched_scopes.filter(|scope| scope.is_empty()).collect(),
+            empty_scopes: Vec::from_iter(
+                files
+                    .scopes
+                    .iter()
+                    .filter(|scope| is_watched && scope.is_empty()),
+            ),
+            known_folders: is_watched.then_some(known_folders),
             is_unchanged,
             typed_paths,
         })
@@ -156,6 +163,7 @@ impl<'a> Matcher<'a> {
         }
         let new_files = self.new_files(&bases);
         let mut paired = BTreeSet::new();
+        let mut unpaired_paths = BTreeMap::new();
         let mut candidates = Vec::from_iter(bases);
         candidates.retain(|(source, _)| !new_files.contains_key(*source));
         // Of a file's several sources, the shortest that is no link stays.
@@ -171,7 +179,7 @@ impl<'a> Matcher<'a> {
                 ),
                 Some(_) => sources.duplicates.push((*source).to_owned()),
                 None if self.is_excluded(&path) => sources.excluded.push((*source).to_owned()),
-                None if self.empty_scopes.iter().any(|scope| scope.covers(&path)) => {
+                None if self.is_unmounted(&path) => {
                     sources.unmounted.push((*source).to_owned());
                 }
                 None if is_gone(&path) && (self.covers_all || self.is_covered(&path)) => {
@@ -184,10 +192,21 @@ impl<'a> Matcher<'a> {
                     }
                     sources.missing.push((*source).to_owned())
                 }
-                None => continue,
+                None => {
+                    unpaired_paths.insert(*source, path);
+                    continue;
+                }
             }
             sources.set_root(source, base);
         }
+        let renamed_sources = self.in_renamed_folders(&unpaired_paths);
+        if self.is_moved {
+            sources.missing.extend(renamed_sources);
+        } else {
+            sources.doubtful.extend(renamed_sources);
+        }
+        sources.doubtful.sort_unstable();
+        sources.doubtful.dedup();
         for (source, typed) in new_files {
             sources.set_root(&source, &self.current_folder);
             sources.files.insert(source, typed.to_owned());
@@ -240,7 +259,19 @@ impl<'a> Matcher<'a> {
         let namesake = if let Some(root) = root.map(from_text).filter(|root| root.is_dir()) {
             let Some(namesake) = namesakes.find(|source| !is_gone(&root.join(from_text(source))))
             else {
-                return Ok(None);
+                // The files may have been moved out of a root that is still there.
+                let concerned = self.concerned(here, group);
+                let has_left = |source: &&str| is_gone(&root.join(from_text(source)));
+                if concerned.is_empty() || !concerned.iter().all(has_left) {
+                    return Ok(None);
+                }
+                let (arrived, gone): (Vec<&str>, Vec<&str>) = concerned
+                    .into_iter()
+                    .partition(|source| new_files.contains_key(*source));
+                if !self.is_moved && !arrived.is_empty() {
+                    sources.doubtful.extend(gone.into_iter().map(str::to_owned));
+                }
+                return Ok(self.is_moved.then(|| here.clone()));
             };
             let concerned = self.concerned(here, group);
             if self.is_moved || 2 * self.count_unchanged(here, &concerned) > concerned.len() {
@@ -275,6 +306,45 @@ impl<'a> Matcher<'a> {
             "the namespace has a file `{namesake}` that seems to be another, imported in {origin}: to keep both, run the command in \
              the folder above this one; if this folder replaces that, pass --moved"
         )))
+    }
+
+    /// The sources in folders that are gone, and whose files are evidently in an imported folder now.
+    fn in_renamed_folders(&self, unpaired_paths: &BTreeMap<&str, PathBuf>) -> Vec<String> {
+        let mut sources_by_folder: BTreeMap<&Path, Vec<(&str, &Path)>> = BTreeMap::new();
+        for (source, path) in unpaired_paths {
+            for folder in path
+                .ancestors()
+                .skip(1)
+                .take_while(|folder| !folder.exists())
+            {
+                let rest = path.strip_prefix(folder).unwrap_or(path);
+                sources_by_folder
+                    .entry(folder)
+                    .or_default()
+                    .push((source, rest));
+            }
+        }
+        let new_folders = Vec::from_iter(self.files.scopes.iter().filter_map(Scope::real_folder));
+        let is_renamed = |sources: &Vec<(&str, &Path)>| {
+            new_folders.iter().any(|new_folder| {
+                let is_there = |(_, rest): &&(&str, &Path)| {
+                    self.typed_paths.contains_key(&new_folder.join(rest))
+                };
+                let n_there = sources.iter().filter(is_there).count();
+                n_there > 0 && 2 * n_there >= sources.len().min(self.typed_paths.len())
+            })
+        };
+        let sources = sources_by_folder.into_values().filter(is_renamed).flatten();
+        let sources = BTreeSet::from_iter(sources.map(|(source, _)| source));
+        sources.into_iter().map(str::to_owned).collect()
+    }
+
+    fn is_unmounted(&self, path: &Path) -> bool {
+        let is_replaced = self
+            .known_folders
+            .is_some_and(|folders| folders.is_in_empty_replacement(path));
+        self.empty_scopes.iter().any(|scope| scope.covers(path))
+            || (is_replaced && self.is_covered(path))
     }
 
     fn is_excluded(&self, path: &Path) -> bool {

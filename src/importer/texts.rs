@@ -15,6 +15,7 @@ use super::context::Context;
 use super::destination::Destination;
 use super::events::{RunningWork, Work};
 use super::git::Worktrees;
+use super::mounts::KnownFolders;
 use super::read_ahead::{Outcome, ReadAhead};
 use super::sources::{Matcher, Sources, StoredFile, StoredFiles};
 use super::summary::{Notes, Summary};
@@ -41,6 +42,7 @@ pub(super) struct Importer<'a> {
     /// The worktrees of the repository that `--git` follows.
     pub(super) worktrees: Worktrees,
     versions: Versions,
+    known_folders: KnownFolders,
     pub(super) notes: Notes<'a>,
 }
 
@@ -71,6 +73,7 @@ impl<'a> Importer<'a> {
             is_model_local: false,
             worktrees: Worktrees::default(),
             versions: Versions::default(),
+            known_folders: KnownFolders::default(),
             notes: Notes::new(context.observer),
         })
     }
@@ -108,6 +111,9 @@ impl<'a> Importer<'a> {
         };
         let options = format!("{} {} {:?}", self.sizes.max, self.sizes.overlap, pass.model);
         self.versions.begin(options, &files.paths);
+        if args.documents.watch {
+            block_in_place(|| self.known_folders.note(&files.paths));
+        }
         let sources = block_in_place(|| self.pair(&pass))?;
         if let Some(source) = sources
             .files
@@ -195,7 +201,7 @@ impl<'a> Importer<'a> {
             stored_file
                 .is_some_and(|(stored, content)| stored.is_current(&self.versions.digest(&content)))
         };
-        Matcher::new(pass.files, self.context, &is_unchanged)?
+        Matcher::new(pass.files, self.context, &self.known_folders, &is_unchanged)?
             .pair(&pass.stored_files, &self.worktrees)
     }
 

@@ -43,6 +43,7 @@ pub(super) enum Unreadable {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Conversion {
     DroppedListNulls,
+    MissingForNan,
     RoundedDecimals,
     TruncatedTimes,
     DurationsInSeconds,
@@ -105,6 +106,20 @@ pub(super) fn attribute_type(kind: &DataType) -> Option<AttributeType> {
 impl ValueReader {
     /// The values of a column.
     pub(super) fn values(&mut self, column: &dyn Array) -> Values {
+        let values = self.convert(column)?;
+        let n_missing = || {
+            values
+                .iter()
+                .filter(|value| matches!(value, RawValue::Null))
+                .count()
+        };
+        if column.data_type().is_floating() && n_missing() > column.null_count() {
+            self.conversions.insert(Conversion::MissingForNan);
+        }
+        Ok(values)
+    }
+
+    fn convert(&mut self, column: &dyn Array) -> Values {
         Ok(match column.data_type() {
             DataType::Null => vec![RawValue::Null; column.len()],
             DataType::Boolean => cells(column.as_boolean(), RawValue::Bool),

@@ -233,6 +233,9 @@ fn has_lists_of_lists(kind: &DataType) -> bool {
 fn conversion_note(name: &str, conversion: Conversion) -> String {
     let explanation = match conversion {
         Conversion::DroppedListNulls => "has nulls inside lists, which were left out",
+        Conversion::MissingForNan => {
+            "has NaN, which no attribute can hold, and which was read as a missing value"
+        }
         Conversion::RoundedDecimals => {
             "has decimals that were rounded to floats: declare it as `string` (`schema`) to keep all digits"
         }

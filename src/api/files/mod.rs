@@ -197,6 +197,25 @@ impl Names {
         }
     }
 
+    /// Whether a column that looks like that of the ids is used for them. One that is left out or renamed gives way to row numbers.
+    ///
+    /// Errors: `InvalidRequest` if nothing else could supply the ids.
+    pub(crate) fn may_hold_ids(&self, column: &str, numbers_rows: bool) -> Result<bool> {
+        let parameter = match self.renamed.get(column) {
+            Some(name) if &**name != "id" => "map",
+            _ if self.id.is_none() && self.is_excluded(column) => "exclude",
+            _ => return Ok(true),
+        };
+        if numbers_rows && self.id.is_none() {
+            return Ok(false);
+        }
+        Err(Error::invalid(format!(
+            "`{parameter}` names `{}`, whose values would be stored as the ids: name another column for those (`id`), or have the rows \
+             numbered (`number_rows`)",
+            excerpt(column)
+        )))
+    }
+
     /// Index of the id column; `None` if there is none and rows are numbered instead.
     ///
     /// Errors: `InvalidRequest` if the id column is missing.
@@ -206,7 +225,12 @@ impl Names {
         numbers_rows: bool,
         location: &str,
     ) -> Result<Option<usize>> {
-        let id_index = self.id_position(columns);
+        let mut id_index = self.id_position(columns);
+        if let Some(index) = id_index
+            && !self.may_hold_ids(columns[index], numbers_rows)?
+        {
+            id_index = None;
+        }
         if id_index.is_some() || (numbers_rows && self.id.is_none()) {
             return Ok(id_index);
         }

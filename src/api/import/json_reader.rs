@@ -10,6 +10,9 @@ use crate::files::{Names, Piece, excerpt};
 use crate::runtime::Meter;
 use crate::wire::write::bulk::{IdSource, parse_texts};
 
+/// A name that no attribute can have, under which no row has an id.
+const NO_FIELD: &str = "\0";
+
 /// Reader of JSON text.
 pub(super) struct JsonReader {
     lists_at_path: Option<ListsAtPath>,
@@ -78,7 +81,14 @@ impl JsonReader {
         if self.id_source.is_none()
             && let Some(document) = first_document
         {
-            let (source, has_id) = self.find_id(document);
+            let (mut source, has_id) = self.find_id(document);
+            let (IdSource::Field(name) | IdSource::Path(name)) = &source;
+            if !self
+                .names
+                .may_hold_ids(name, self.next_row_number.is_some())?
+            {
+                source = IdSource::Field(NO_FIELD.to_owned());
+            }
             if texts.places.len() == 1 && !has_id {
                 note = self.check_wrapper(document)?;
             }

@@ -1,6 +1,6 @@
 //! The properties at the top of a Markdown file, in YAML or TOML, and their types as attributes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -9,6 +9,7 @@ use yaml_rust2::scanner::TScalarStyle;
 
 use crate::rows::raw::datetime;
 use crate::types::limits::FILTERABLE_VALUE_BYTES_MAX;
+use crate::types::nesting::is_below;
 
 /// Bytes of the longest front matter. Anything longer is text.
 const BYTES_MAX: usize = 64 << 10;
@@ -124,8 +125,8 @@ impl Property {
 
 /// A YAML collection that has begun.
 enum Collection {
-    /// With the key whose value comes next.
-    Map(Option<String>),
+    /// With the key whose value comes next, and the keys so far.
+    Map(Option<String>, BTreeSet<String>),
     List,
 }
 
@@ -203,10 +204,19 @@ impl FrontMatter {
             match parser.next_token().ok()?.0 {
                 Event::StreamEnd => return Some(()),
                 Event::Scalar(..) | Event::SequenceStart(..) if open.is_empty() => return None,
-                Event::MappingStart(..) => open.push(Collection::Map(None)),
+                Event::MappingStart(..) => open.push(Collection::Map(None, BTreeSet::new())),
                 Event::SequenceStart(..) => open.push(Collection::List),
                 Event::Scalar(text, style, ..) => match open.last_mut()? {
-                    Collection::Map(key @ None) => *key = Some(text),
+                    Collection::Map(key @ None, earlier_keys) => {
+                        let is_repeated = !earlier_keys.insert(text.clone());
+                        *key = Some(text);
+                        // The last value counts, as in most readers of YAML. The objects of a list share their properties.
+                        if is_repeated && !is_in_list(&open) {
+                            let name = name_of(&open);
+                            self.0
+                                .retain(|other, _| *other != name && !is_below(other, &name));
+                        }
+                    }
                     _ => {
                         self.add_yaml_scalar(&open, text, style == TScalarStyle::Plain);
                         end_value(&mut open);
@@ -226,21 +236,14 @@ impl FrontMatter {
         if text.is_empty() || (is_unquoted && matches!(text.as_str(), "~" | "null")) {
             return;
         }
-        let keys = open.iter().filter_map(|collection| match collection {
-            Collection::Map(key) => key.as_deref(),
-            Collection::List => None,
-        });
-        let kind = if open
-            .iter()
-            .any(|collection| matches!(collection, Collection::List))
-        {
+        let kind = if is_in_list(open) {
             PropertyType::List
         } else if is_unquoted {
             PropertyType::of_unquoted(&text)
         } else {
             PropertyType::of_quoted(&text)
         };
-        self.add(&Vec::from_iter(keys).join("."), text, kind);
+        self.add(&name_of(open), text, kind);
     }
 
     fn add_toml(&mut self, name: &str, value: &toml::Value, is_in_list: bool) {
@@ -273,8 +276,22 @@ impl FrontMatter {
     }
 }
 
+/// The name of the property whose value comes next.
+fn name_of(open: &[Collection]) -> String {
+    let keys = open.iter().filter_map(|collection| match collection {
+        Collection::Map(key, _) => key.as_deref(),
+        Collection::List => None,
+    });
+    Vec::from_iter(keys).join(".")
+}
+
+fn is_in_list(open: &[Collection]) -> bool {
+    open.iter()
+        .any(|collection| matches!(collection, Collection::List))
+}
+
 fn end_value(open: &mut [Collection]) {
-    if let Some(Collection::Map(key)) = open.last_mut() {
+    if let Some(Collection::Map(key, _)) = open.last_mut() {
         *key = None;
     }
 }

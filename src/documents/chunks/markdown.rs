@@ -27,6 +27,9 @@ impl Document {
             }
             document.front_matter = front_matter;
         } else if let Some(language) = FrontMatter::intended_language(&document.text) {
+            // The opening line alone would become a chunk. Its line break stays, for the numbers of the lines.
+            let opening_bytes = document.text.find('\n').unwrap_or_default();
+            document.text.drain(..opening_bytes);
             document.notes.push(format!(
                 "read its front matter as text, so its fields are no attributes: expected valid {language} and a closing line; correct the file and import it again"
             ));

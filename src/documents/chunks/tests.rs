@@ -196,7 +196,8 @@ fn invalid_front_matter_stays_text_with_a_note() {
         ("+++\ntitle = Tea\n+++", Some("TOML")),
     ] {
         let document = Document::markdown(text);
-        assert_eq!(document.text, text);
+        // Only the opening line of what was meant as front matter is left out.
+        assert_eq!(document.text, text[language.map_or(0, |_| 3)..]);
         let notes = document.notes.concat();
         assert!(
             language.map_or(notes.is_empty(), |language| notes.contains(language)),
