@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::{Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind};
-use crate::types::Timestamp;
 use crate::types::lock::Mutex;
+use crate::types::{Clock, Timestamp};
 
 /// A bucket that dates every response.
 #[derive(Debug)]
@@ -62,6 +62,17 @@ impl DatedBucket {
             }
             GetOutcome::Missing { .. } => GetOutcome::Missing { store_date },
         }
+    }
+}
+
+/// Lets a node share the store's clock.
+impl Clock for DatedBucket {
+    fn now(&self) -> Timestamp {
+        Timestamp(self.now_ms.load(Ordering::Relaxed))
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        self.now().0.unsigned_abs()
     }
 }
 

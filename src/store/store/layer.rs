@@ -60,6 +60,11 @@ pub trait Layer: Send + Sync + fmt::Debug {
     async fn on_back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {
         self.wrapped().back_off(attempts, retry_after_ms).await
     }
+
+    /// Handles [`Bucket::latency_ms`].
+    fn on_latency_ms(&self) -> u64 {
+        self.wrapped().latency_ms()
+    }
 }
 
 #[async_trait]
@@ -99,6 +104,10 @@ impl<T: Layer> Bucket for T {
 
     async fn back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {
         self.on_back_off(attempts, retry_after_ms).await
+    }
+
+    fn latency_ms(&self) -> u64 {
+        self.on_latency_ms()
     }
 
     fn inner(&self) -> Option<&dyn Bucket> {

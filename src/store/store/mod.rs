@@ -1,6 +1,6 @@
 //! The object store abstraction: a few operations with typed outcomes.
 //!
-//! Owns: backends by URL, their conformance checks, decorators (retry, count, instrument, fault), and the segment file cache.
+//! Owns: backends by URL, their conformance checks, decorators (retry, deadline, count, instrument, fault), and the segment file cache.
 //! Must not know: namespaces, slots, manifests.
 //! Read the `Bucket` trait first.
 
@@ -21,6 +21,7 @@ pub mod conformance;
 pub mod count;
 #[cfg(any(test, feature = "fault"))]
 pub mod dated;
+pub mod deadline;
 pub mod encryption;
 pub mod error;
 mod exchange;
@@ -180,8 +181,8 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     ) -> Result<Vec<ListEntry>, StoreError>;
     /// Deletes an object. Succeeds if it is missing.
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
-    /// The bucket that this layer wraps; `None` for a backend. The hints, `back_off`, `may_ignore_case` and `keeps_versions`
-    /// forward to it.
+    /// The bucket that this layer wraps; `None` for a backend. The hints, `back_off`, `latency_ms`, `may_ignore_case` and
+    /// `keeps_versions` forward to it.
     fn inner(&self) -> Option<&dyn Bucket> {
         None
     }
@@ -213,6 +214,10 @@ pub trait Bucket: Send + Sync + fmt::Debug {
             Some(inner) => inner.back_off(attempts, retry_after_ms).await,
             None => true,
         }
+    }
+    /// The usual duration of the latest small requests, milliseconds; 0 if it is not known.
+    fn latency_ms(&self) -> u64 {
+        self.inner().map_or(0, Bucket::latency_ms)
     }
     /// Whether keys that differ only in case may name the same object. Listings preserve the original case.
     fn may_ignore_case(&self) -> bool {

@@ -194,7 +194,15 @@ impl ObjectBucket {
         error: &ObjectError,
         exchange: Exchange,
     ) -> StoreError {
-        let reason = describe(error);
+        let mut reason = describe(error);
+        // S3 tells that an object is missing only to those who may list the bucket.
+        if exchange.status == Some(403)
+            && operation == "get"
+            && key == "STORE"
+            && self.provider() == Some(Provider::S3)
+        {
+            reason += "; besides `s3:GetObject`, the credentials need `s3:ListBucket`";
+        }
         if exchange.is_key_refusal {
             StoreError::key_refused(operation, key, reason)
         } else if is_refused(error, exchange) {

@@ -15,6 +15,7 @@ use tower_http::timeout::TimeoutBody;
 
 use super::error_page::ErrorPage;
 use crate::runtime::clock::within_ms;
+use crate::store::deadline;
 use crate::store::exchange::{EXCHANGE, Exchange};
 use crate::telemetry::Span;
 use crate::types::Timestamp;
@@ -24,13 +25,14 @@ const UPLOAD_MS_PER_MIB: u64 = 1_000;
 /// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
 const KEY_WRITE_INTERVAL_MS: u64 = 1_000;
 /// The error codes by which S3, its key service and Azure ask for fewer requests.
-const THROTTLING_CODES: [&str; 6] = [
+const THROTTLING_CODES: [&str; 7] = [
     "SlowDown",
     "Throttling",
     "ThrottlingException",
     "KMS.ThrottlingException",
     "RequestLimitExceeded",
     "ServerBusy",
+    "OperationTimedOut",
 ];
 
 /// The headers in which S3 and Azure name the version of an object.
@@ -121,7 +123,7 @@ impl HttpConnector for SharedConnector {
 /// The connector for requests to the store.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoreConnector {
-    /// Timeout for the start of a response, and for each later chunk.
+    /// Timeout for the start of a response, and for each later chunk, unless the request has a shorter deadline.
     pub(crate) timeout_ms: u64,
 }
 
@@ -148,13 +150,22 @@ struct Transport {
 impl Transport {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let upload_ms = (request.body().content_length() as u64 * UPLOAD_MS_PER_MIB) >> 20;
-        let limit_ms = self.timeout_ms.saturating_add(upload_ms);
+        let timeout_ms =
+            deadline::current_ms().map_or(self.timeout_ms, |ms| ms.min(self.timeout_ms));
+        let limit_ms = timeout_ms.saturating_add(upload_ms);
         let Some(response) = within_ms(limit_ms, self.inner.execute(request)).await else {
             let reason = format!("no reply within {limit_ms} ms (`storage.request_timeout`)");
             return Err(HttpError::new_boxed(HttpErrorKind::Timeout, reason.into()));
         };
-        Ok(response?.map(|body| {
-            let body = TimeoutBody::new(Duration::from_millis(self.timeout_ms), body);
+        let response = response?;
+        let n_bytes = header_text(response.headers(), "content-length");
+        // A large download that pauses would have to begin again.
+        let pause_ms_max = match n_bytes.and_then(|n_bytes| n_bytes.parse::<u64>().ok()) {
+            Some(n_bytes) if n_bytes > deadline::SMALL_BYTES_MAX => self.timeout_ms,
+            _ => timeout_ms,
+        };
+        Ok(response.map(|body| {
+            let body = TimeoutBody::new(Duration::from_millis(pause_ms_max), body);
             HttpResponseBody::new(
                 body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error)),
             )

@@ -21,6 +21,8 @@ mod providers;
 mod resolving;
 #[cfg(feature = "cloud")]
 mod responses;
+#[cfg(feature = "cloud")]
+mod silence;
 mod throttling;
 
 /// A counter as an RNG: unique and deterministic.
