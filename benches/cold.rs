@@ -92,6 +92,7 @@ fn server(bucket: &Arc<dyn Bucket>) -> Router {
 fn slowly(bucket: &Arc<dyn Bucket>) -> Router {
     server(
         &(Arc::new(slow::SlowBucket {
+            clock: Arc::new(elacsym::runtime::SystemClock::new()),
             inner: Arc::clone(bucket),
             read_ms: GET_MS,
             write_ms: PUT_MS,

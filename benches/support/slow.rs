@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym::runtime::SystemClock;
 use elacsym::runtime::clock::sleep_ms;
 use elacsym::store::{
     Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind,
@@ -16,6 +15,8 @@ use elacsym::types::{Clock, Timestamp};
 #[derive(Debug)]
 pub(crate) struct SlowBucket {
     pub(crate) inner: Arc<dyn Bucket>,
+    /// The clock of the dates. A node ignores dates that are far from its own clock.
+    pub(crate) clock: Arc<dyn Clock>,
     /// Latency of reads, listings and deletes, milliseconds.
     pub(crate) read_ms: u64,
     /// Latency of writes, milliseconds.
@@ -24,12 +25,12 @@ pub(crate) struct SlowBucket {
 
 impl SlowBucket {
     /// HTTP dates have one-second resolution.
-    fn date() -> Option<Timestamp> {
-        Some(Timestamp(SystemClock::new().now().0 / 1_000 * 1_000))
+    fn date(&self) -> Option<Timestamp> {
+        Some(Timestamp(self.clock.now().0 / 1_000 * 1_000))
     }
 
-    fn dated(outcome: GetOutcome) -> GetOutcome {
-        let store_date = Self::date();
+    fn dated(&self, outcome: GetOutcome) -> GetOutcome {
+        let store_date = self.date();
         match outcome {
             GetOutcome::Found(ObjectData { bytes, .. }) => {
                 GetOutcome::Found(ObjectData { bytes, store_date })
@@ -45,7 +46,7 @@ impl Bucket for SlowBucket {
         sleep_ms(self.write_ms).await;
         Ok(match self.inner.create(key, bytes).await? {
             CreateOutcome::Created { .. } => CreateOutcome::Created {
-                store_date: Self::date(),
+                store_date: self.date(),
             },
             other => other,
         })
@@ -58,12 +59,15 @@ impl Bucket for SlowBucket {
 
     async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
         sleep_ms(self.read_ms).await;
-        self.inner.get(key).await.map(Self::dated)
+        self.inner.get(key).await.map(|outcome| self.dated(outcome))
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         sleep_ms(self.read_ms).await;
-        self.inner.get_range(key, range).await.map(Self::dated)
+        self.inner
+            .get_range(key, range)
+            .await
+            .map(|outcome| self.dated(outcome))
     }
 
     async fn list(

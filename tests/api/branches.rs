@@ -200,6 +200,7 @@ async fn branch_takes_at_most_eight_round_trips_and_its_first_query_is_warm() {
     const ROUND_TRIP_MS: u64 = 100;
     let rig = Rig::on(
         Arc::new(SlowBucket {
+            clock: crate::rig::starting_clock(),
             inner: Arc::new(ObjectBucket::memory()),
             read_ms: ROUND_TRIP_MS,
             write_ms: ROUND_TRIP_MS,

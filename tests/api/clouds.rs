@@ -90,6 +90,16 @@ async fn versioning_is_noticed_through_layers_and_reported_by_the_doctor() {
 }
 
 #[tokio::test]
+async fn doctor_fails_if_the_dates_of_objects_and_of_responses_differ() {
+    let mock = S3Mock::start().await;
+    filled(&mock).await;
+    for error_ms in [-7_200_000, 7_200_000] {
+        mock.store.lock().clock_error_ms = error_ms;
+        assert_refused(&run(&mock, &[], "doctor").await, "the `Date` header");
+    }
+}
+
+#[tokio::test]
 async fn error_page_of_the_store_reaches_neither_a_tenant_nor_the_log() {
     let mock = S3Mock::start().await;
     let rig = filled(&mock).await;

@@ -66,6 +66,7 @@ fn engine_of(
     options: EngineOptions,
 ) -> Engine {
     let slow = slow::SlowBucket {
+        clock: Arc::new(SystemClock::new()),
         inner: Arc::clone(bucket),
         read_ms: wave_ms,
         write_ms: wave_ms,

@@ -19,6 +19,7 @@ mod own_router;
 mod reading;
 mod relevance;
 mod round_trips;
+mod safe_defaults;
 #[cfg(feature = "documents")]
 mod samples;
 mod sources;

@@ -230,13 +230,14 @@ async fn restore_of_a_soft_deleted_document_brings_back_its_vector_and_attribute
 }
 
 #[tokio::test]
-async fn compact_purges_all_soft_deletes_and_restore_reports_the_purge() {
+async fn compact_purges_soft_deletes_only_on_request_and_restore_reports_the_purge() {
     let rig = three().await;
     rig.post("documents/1/soft-delete").await;
     rig.post("flush").await;
     rig.post("documents/2/soft-delete").await;
+    assert_includes(&rig.post("compact").await, json!({"purged_count": 0}));
     assert_includes(
-        &rig.post("compact").await,
+        &rig.post("compact?purge_soft_deleted=true").await,
         json!({"triggered": true, "purged_count": 2}),
     );
     assert_includes(
@@ -269,7 +270,9 @@ async fn is_purged(hidden: u64, all: u64) -> bool {
         .collect();
     rig.ok("POST", "batch", json!({"operations": operations}))
         .await;
-    let report = rig.post("compact?if_needed=true").await;
+    let report = rig
+        .post("compact?if_needed=true&purge_soft_deleted=true")
+        .await;
     assert!(
         report["reason"].is_string()
             && report["duration_ms"].is_u64()

@@ -325,6 +325,7 @@ async fn loaded(corpus: &Corpus, n_segments: usize, is_remote: bool) -> Rig {
     let mut bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     if is_remote {
         bucket = Arc::new(SlowBucket {
+            clock: crate::rig::starting_clock(),
             inner: bucket,
             read_ms: 20,
             write_ms: 0,

@@ -154,7 +154,7 @@ async fn random_histories_of_hidden_documents_agree_with_a_model() {
                 ),
                 5 => {
                     let n_purged = model.purge(|_, document| document.is_soft_deleted);
-                    let reply = rig.post("compact").await;
+                    let reply = rig.post("compact?purge_soft_deleted=true").await;
                     assert_eq!(reply["purged_count"], n_purged, "{what}: {reply}");
                 }
                 6..10 => {

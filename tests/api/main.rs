@@ -71,6 +71,7 @@ mod relevance;
 mod results;
 mod rig;
 mod s3_mock;
+mod safe_defaults;
 mod search;
 #[path = "../harness/skip.rs"]
 mod skip;

@@ -13,6 +13,8 @@ mod files;
 #[cfg(target_os = "linux")]
 mod grpc;
 mod histories;
+#[cfg(target_os = "linux")]
+mod jobs;
 mod pieces;
 mod shares;
 

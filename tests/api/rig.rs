@@ -18,6 +18,11 @@ use super::{app_over, request, send};
 /// The start of every test, in Unix seconds: 2026-01-01.
 pub(super) const START: u64 = 1_767_225_600;
 
+/// A clock that stands at [`START`].
+pub(super) fn starting_clock() -> Arc<ManualClock> {
+    Arc::new(ManualClock::new(Timestamp(START as i64 * 1_000)))
+}
+
 pub(super) struct Rig {
     pub(super) app: Router,
     pub(super) engine: Engine,
@@ -43,8 +48,12 @@ impl Rig {
             ..EngineOptions::default()
         };
         change(&mut options);
-        let clock = Arc::new(ManualClock::new(Timestamp(START as i64 * 1_000)));
-        Self::start(Arc::new(CountingLayer::new(bucket)), clock, options, 1)
+        Self::start(
+            Arc::new(CountingLayer::new(bucket)),
+            starting_clock(),
+            options,
+            1,
+        )
     }
 
     fn start(

@@ -8,7 +8,9 @@ use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use elacsym::runtime::SystemClock;
 use elacsym::store::StoreOptions;
+use elacsym::types::{Clock, Timestamp};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -25,6 +27,8 @@ pub(crate) struct Store {
     pub(crate) versioned_buckets: Vec<&'static str>,
     /// The buckets with Object Lock and a default retention, which take no write without a checksum.
     pub(crate) locked_buckets: Vec<&'static str>,
+    /// The error of the clock that dates the objects, milliseconds.
+    pub(crate) clock_error_ms: i64,
     /// The status and the page of every response.
     pub(crate) failure: Option<(StatusCode, String)>,
 }
@@ -163,11 +167,12 @@ impl Store {
             .split('&')
             .find_map(|pair| pair.strip_prefix("prefix="));
         let prefix = format!("{bucket}/{}", decode(prefix.unwrap_or_default()));
+        let now = Timestamp(SystemClock::new().now().0 + self.clock_error_ms).to_rfc3339();
         let objects = self.objects.iter();
         let entries = objects.filter(|(path, _)| path.starts_with(&prefix)).map(|(path, bytes)| {
             let key = &path[bucket.len() + 1..];
             let size = bytes.len();
-            format!("<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>")
+            format!("<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{now}</LastModified></Contents>")
         });
         format!(
             "<ListBucketResult>{}</ListBucketResult>",

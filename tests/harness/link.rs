@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::clock::{sleep_ms, within_ms};
+use elacsym_engine::store::deadline;
 use elacsym_engine::store::encryption::current_key;
 use elacsym_engine::store::{
     Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind,
@@ -26,6 +27,8 @@ use crate::world::World;
 const TIMEOUT_MS: u64 = 10_000;
 /// Maximum delay of a late or duplicate execution, milliseconds.
 const LATE_MS_MAX: u64 = 60_000;
+/// The most by which a wrong `Date` is off, milliseconds.
+const DATE_ERROR_MS_MAX: u64 = 2 * 24 * 60 * 60 * 1_000;
 
 /// Maximum gap between a broken store's existence check and its write, milliseconds.
 const LOOK_MS_MAX: u64 = 200;
@@ -168,12 +171,16 @@ impl InFlightWrite {
 
 /// The store's own clock, in whole seconds as HTTP has it.
 fn date(world: &World) -> Timestamp {
-    let now = world.wall(7_000_000).0;
+    let now = world.wall(0).0;
     Timestamp(now - now.rem_euclid(1_000))
 }
 
 impl Link {
     fn draw_fate(&self, writes: bool, creates: bool, random: &mut Random) -> Delivery {
+        let silent = self.world.links.lock().silent;
+        if silent > 0 && random.strikes(silent) {
+            return random.pick(&[Delivery::RequestLost, Delivery::ReplyLost]);
+        }
         if !self.world.is_stormy() || !random.strikes(self.faults.per_thousand) {
             return Delivery::Fine;
         }
@@ -199,6 +206,14 @@ impl Link {
 
     /// The time a request takes one way, milliseconds.
     fn latency(&self, random: &mut Random) -> u64 {
+        let links = self.world.links.lock();
+        let slow_link = links
+            .slow_node
+            .as_ref()
+            .filter(|(label, _)| *label == self.label);
+        if let Some(ms) = slow_link.map(|(_, ms)| *ms).or(links.latency_ms) {
+            return ms / 2;
+        }
         let usual = match self.store.kind {
             StoreKind::Http => random.between(2, 30),
             StoreKind::Local | StoreKind::Memory => random.below(3),
@@ -226,9 +241,38 @@ impl Link {
         self.gate.pass().await;
     }
 
-    async fn write(&self, key: &str, write: Write) -> Result<WriteReceipt, StoreError> {
+    /// Gives a request up at its deadline, as the HTTP transport does.
+    async fn until_deadline<T>(
+        &self,
+        name: &'static str,
+        key: &str,
+        request: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
         self.pass().await;
+        let outcome = match deadline::current_ms() {
+            Some(ms) => within_ms(ms, request).await,
+            None => Some(request.await),
+        };
+        self.pass().await;
+        outcome.unwrap_or_else(|| Err(lost(name, key)))
+    }
+
+    async fn write(&self, key: &str, write: Write) -> Result<WriteReceipt, StoreError> {
+        self.until_deadline(write.name(), key, self.send_write(key, write))
+            .await
+    }
+
+    async fn send_write(&self, key: &str, write: Write) -> Result<WriteReceipt, StoreError> {
         let name = write.name();
+        if self.world.now_ms() < self.world.links.lock().throttled_until_ms {
+            return Err(StoreError::Indeterminate {
+                operation: name,
+                key: key.to_owned(),
+                reason: "SlowDown".to_owned(),
+                retry_after_ms: None,
+                is_throttled: true,
+            });
+        }
         let encryption_key = match write {
             Write::Create(_) | Write::Put(_) => current_key().map(|key| key.name.to_string()),
             Write::Delete => None,
@@ -282,7 +326,6 @@ impl Link {
         let delays = *self.world.delays.lock();
         let delay = delays.iter().find(|(part, _)| key.contains(part));
         sleep_ms(after_ms + delay.map_or(0, |(_, ms)| *ms)).await;
-        self.pass().await;
         outcome
     }
 
@@ -294,7 +337,17 @@ impl Link {
         look: impl FnOnce(&Store, u64) -> T,
         show: impl Fn(&T) -> String,
     ) -> Result<(T, Timestamp), StoreError> {
-        self.pass().await;
+        self.until_deadline(name, key, self.send_read(name, key, look, show))
+            .await
+    }
+
+    async fn send_read<T>(
+        &self,
+        name: &'static str,
+        key: &str,
+        look: impl FnOnce(&Store, u64) -> T,
+        show: impl Fn(&T) -> String,
+    ) -> Result<(T, Timestamp), StoreError> {
         let (fate, before_ms, after_ms) = self.world.choose(|random| {
             let fate = self.draw_fate(false, false, random);
             (fate, self.latency(random), self.latency(random))
@@ -318,7 +371,6 @@ impl Link {
             }
         };
         sleep_ms(after_ms).await;
-        self.pass().await;
         outcome
     }
 
@@ -368,9 +420,22 @@ impl Link {
         bytes.slice(..n_kept)
     }
 
-    /// Only a store over HTTP reports its clock.
+    /// Only a store over HTTP reports its clock. In a storm, a proxy may stamp another.
     fn dated(&self, date: Timestamp) -> Option<Timestamp> {
-        (self.store.kind == StoreKind::Http).then_some(date)
+        if self.store.kind != StoreKind::Http {
+            return None;
+        }
+        let strikes = |random: &mut Random| random.strikes(self.faults.per_thousand);
+        if !self.world.is_stormy() || !self.world.choose(strikes) {
+            return Some(date);
+        }
+        self.world.count("wrong date");
+        let offset_ms = self
+            .world
+            .choose(|random| random.below(2 * DATE_ERROR_MS_MAX));
+        Some(Timestamp(
+            date.0 + offset_ms as i64 - DATE_ERROR_MS_MAX as i64,
+        ))
     }
 }
 

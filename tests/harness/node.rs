@@ -13,6 +13,7 @@ use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::runtime::{ComputePool, SeededEntropy};
 use elacsym_engine::store::Bucket;
 use elacsym_engine::store::cache::Disk;
+use elacsym_engine::store::deadline::DeadlineLayer;
 use elacsym_engine::store::retry::{RetryLayer, RetryPolicy};
 use elacsym_engine::telemetry::Metrics;
 use elacsym_engine::types::{Clock, Timestamp};
@@ -138,7 +139,7 @@ impl Clock for NodeClock {
 #[derive(Debug, Clone, Copy)]
 pub struct NodeOptions {
     pub faults: Faults,
-    /// Whether a layer retries idempotent requests, as in the server.
+    /// Whether layers give requests short deadlines and retry idempotent ones, as in the server.
     pub retries: bool,
     pub always_check_anchor: bool,
     pub flush: FlushOptions,
@@ -212,6 +213,7 @@ impl Node {
         let bucket: Arc<dyn Bucket> = if options.retries {
             let policy = RetryPolicy::default();
             let entropy = Arc::clone(&entropy) as _;
+            let link = Arc::new(DeadlineLayer::new(link, Arc::clone(&clock_of_layers)));
             Arc::new(RetryLayer::new(link, policy, clock_of_layers, entropy))
         } else {
             link

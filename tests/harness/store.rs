@@ -54,7 +54,7 @@ pub struct Store {
     pub kind: StoreKind,
     pub broken: StoreDefect,
     n_slots_created: Mutex<u64>,
-    /// Slots that were deleted.
+    /// Slots that were deleted, with the contents of the heads.
     graves: Mutex<BTreeMap<String, Bytes>>,
     /// Slots created in blocks whose heads had been deleted.
     n_void_slots: Mutex<u64>,
@@ -148,7 +148,12 @@ impl Store {
         if let Some(object) = deleted
             && is_slot(key)
         {
-            self.graves.lock().insert(key.to_owned(), object.bytes);
+            let bytes = if key == head_beside(key) {
+                object.bytes
+            } else {
+                Bytes::new()
+            };
+            self.graves.lock().insert(key.to_owned(), bytes);
         }
     }
 

@@ -32,6 +32,20 @@ pub struct World {
     alarms: Mutex<Vec<String>>,
     pub trap: Mutex<Option<Trap>>,
     pub delays: Mutex<Delays>,
+    pub links: Mutex<Links>,
+}
+
+/// The conditions on the way to the store, which hold in any weather.
+#[derive(Debug, Default)]
+pub struct Links {
+    /// The duration of a request in place of a random one, milliseconds.
+    pub latency_ms: Option<u64>,
+    /// A node with a slower link, and the duration of its requests.
+    pub slow_node: Option<(String, u64)>,
+    /// Requests in a thousand that get no answer.
+    pub silent: u64,
+    /// Writes are throttled until this virtual time.
+    pub throttled_until_ms: u64,
 }
 
 struct Trace {
@@ -69,6 +83,7 @@ impl World {
             alarms: Mutex::default(),
             trap: Mutex::default(),
             delays: Mutex::default(),
+            links: Mutex::default(),
         }
     }
 

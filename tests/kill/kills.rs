@@ -166,6 +166,11 @@ pub(crate) fn nothing_else_is_left(directory: &Path, kills: u64) {
         "gc.claim_grace_ms=0",
         "flush.keep_blocks=0",
     ];
+    let (status, said) = run(
+        directory,
+        &["retention", "--history", "0s", "--storage-url", &url],
+    );
+    assert!(status.success(), "{said}");
     for command in ["gc", "gc", "fsck"] {
         let mut arguments = vec![command, "--storage-url", &url];
         arguments.extend(now.iter().flat_map(|setting| ["--set", setting]));

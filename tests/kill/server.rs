@@ -59,9 +59,9 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts a server on the bucket `DIRECTORY/data`, on a free port.
+    /// Starts a server on the bucket `DIRECTORY/data`, on a free port. It promises no history, which all other servers would have to keep.
     pub(crate) fn start(directory: &Path) -> Self {
-        Self::start_by(&[], directory, &directory.join("data"))
+        Self::start_with(directory, &[], &["retention.history_ms=0"])
     }
 
     /// As `start`, with an environment and with settings of its own.

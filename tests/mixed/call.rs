@@ -113,6 +113,8 @@ pub(super) enum Action {
     Embedding(&'static str, EmbeddingChange),
     Flush,
     Compact,
+    /// A compaction that keeps soft-deleted documents.
+    CompactOnly,
     Expire,
     Collect,
     Branch {
@@ -212,7 +214,7 @@ impl Action {
                 EmbeddingChange::End => "embedding ended",
             },
             Self::Flush => "flush",
-            Self::Compact => "compaction",
+            Self::Compact | Self::CompactOnly => "compaction",
             Self::Expire => "expiry",
             Self::Collect => "collection",
             Self::Branch { .. } => "branch",
@@ -287,7 +289,8 @@ impl Call {
             Action::Widen => post("schema", json!({WIDENED: "float"})),
             Action::Embedding(target, change) => embedding_request(name, target, *change),
             Action::Flush => post("flush", Value::Null),
-            Action::Compact => post("compact", Value::Null),
+            Action::Compact => post("compact?purge_soft_deleted=true", Value::Null),
+            Action::CompactOnly => post("compact", Value::Null),
             Action::Expire => post("expire", Value::Null),
             Action::Collect | Action::BeginLoad(_) | Action::CommitLoad(_) => return None,
             Action::Branch { target } => write(target, json!({"branch_from_namespace": name})),

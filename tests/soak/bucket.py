@@ -3,6 +3,7 @@
 import os
 import time
 from collections import Counter
+from datetime import UTC, datetime
 from urllib.request import Request
 
 from minio import start_minio
@@ -37,8 +38,8 @@ class Bucket:
     def shorten_log_grace(self, keys, seconds):
         """Makes truncated log blocks due after so many seconds.
 
-        They wait an hour by the store's clock, which no setting changes. The start of the wait is in the key of an
-        empty marker, so the marker is replaced by one that is an hour older.
+        They wait an hour by the store's clock, which no setting changes. The wait starts when an empty marker is
+        written, so the marker is replaced by one that is an hour older.
         """
         for key in keys:
             if "/floor/" not in key:
@@ -46,11 +47,13 @@ class Bucket:
             stem, since = key.rsplit("-", 1)
             age_ms = time.time() * 1_000 - int(since)
             if seconds * 1_000 <= age_ms < LOG_GRACE_MS:
-                self.send("PUT", f"{stem}-{int(since) - LOG_GRACE_MS:016}")
+                earlier_ms = int(since) - LOG_GRACE_MS
+                written_at = datetime.fromtimestamp(earlier_ms / 1_000, UTC).isoformat()
+                self.send("PUT", f"{stem}-{earlier_ms:016}", {"X-Minio-Source-Mtime": written_at})
                 self.send("DELETE", key)
 
-    def send(self, method, key):
-        request = Request(f"http://{self.address}/test/{PREFIX}/{key}", b"", method=method)
+    def send(self, method, key, headers=None):
+        request = Request(f"http://{self.address}/test/{PREFIX}/{key}", b"", headers or {}, method=method)
         OPENER.open(request, timeout=60).close()
 
 

@@ -55,10 +55,12 @@ impl ClaimRules {
         let mut separators = Vec::new();
         for (_, scope) in &map {
             if scope.contains("}*") || scope.contains("}{") {
-                tracing::warn!(
-                    scope,
-                    "a rule of `jwt.scope_map` has no separator after a claim, so `acme` reaches `acmecorp`"
-                );
+                return Err(invalid_setting(
+                    "jwt.scope_map",
+                    &format!(
+                        "`{scope}` would let `acme` into `acmecorp`: expected a separator after each claim, as in `{{org_id}}.*`"
+                    ),
+                ));
             }
             for (path, suffix) in scope
                 .split('{')
@@ -204,4 +206,25 @@ fn expand(template: &str, mut lookup: impl FnMut(&str) -> Option<String>) -> Opt
         text = text + &lookup(path)? + suffix;
     }
     Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_whose_claim_has_no_separator_is_refused() {
+        for (scope, is_safe) in [
+            ("{org}*", false),
+            ("{org}{team}", false),
+            ("{org}.*", true),
+            ("{org}", true),
+        ] {
+            let settings = JwtSettings {
+                scope_map: vec![format!("member=read:{scope}")],
+                ..JwtSettings::default()
+            };
+            assert_eq!(ClaimRules::new(&settings).is_ok(), is_safe, "{scope}");
+        }
+    }
 }

@@ -30,6 +30,8 @@ pub struct KeySpec {
     pub filter: Option<Value>,
     /// The attributes that it never sees.
     pub hidden_attributes: Vec<String>,
+    /// Whether those may include attributes that none of its namespaces has.
+    pub allows_unknown_attributes: bool,
     /// The lifetime; `None` for no expiry.
     pub ttl_seconds: Option<u64>,
 }

@@ -10,7 +10,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::directory::Directory;
-use crate::error::{Error, ErrorKind, Fact, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::access::{
     self, AccessChange, AccessCheckpoint, AccessEntry, CHECKPOINTS, ENTRIES,
 };
@@ -40,6 +40,8 @@ pub struct AccessLog {
     /// The monotonic time at which the directory was last current.
     refreshed_at_ms: Mutex<Option<u64>>,
     checkpoint_seq: AtomicU64,
+    /// The reason why the log cannot be read to its end, if that is no outage.
+    damage: Mutex<Option<String>>,
 }
 
 impl AccessLog {
@@ -54,6 +56,7 @@ impl AccessLog {
             reads_started: AtomicU64::default(),
             refreshed_at_ms: Mutex::default(),
             checkpoint_seq: AtomicU64::default(),
+            damage: Mutex::default(),
         }
     }
 
@@ -68,6 +71,11 @@ impl AccessLog {
 
     pub(super) fn random(&self) -> u128 {
         self.entropy.next_u128()
+    }
+
+    /// The error of the last read, if an entry is damaged or of an unknown format.
+    pub fn damage(&self) -> Option<String> {
+        self.damage.lock().clone()
     }
 
     /// Whether the directory was current within the last `age_ms`.
@@ -150,6 +158,20 @@ impl AccessLog {
     }
 
     async fn catch_up(&self) -> Result<()> {
+        let outcome = self.read_to_end().await;
+        match &outcome {
+            Ok(()) => *self.damage.lock() = None,
+            Err(error)
+                if error.kind() == ErrorKind::Corrupted || error.code() == Code::UnknownFormat =>
+            {
+                *self.damage.lock() = Some(error.chain());
+            }
+            Err(_) => {}
+        }
+        outcome
+    }
+
+    async fn read_to_end(&self) -> Result<()> {
         let started_ms = self.clock.monotonic_ms();
         if self.refreshed_at_ms.lock().is_none() {
             self.load().await?;

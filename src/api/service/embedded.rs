@@ -15,6 +15,7 @@ pub struct EmbeddedService {
     service: Service,
     node: Node,
     tasks: Tasks,
+    new_store: Option<String>,
 }
 
 impl EmbeddedService {
@@ -25,6 +26,7 @@ impl EmbeddedService {
         adapt_settings(&mut settings);
         let node_parts = Parts::open(&settings).await?;
         let mut node = Node::open(&settings, &node_parts).await?;
+        node.promise_retention().await;
         node.engine().fleet().join_queues();
         let service_parts = ServiceParts::open(&node, &settings).await?;
         node.start_background_with(&settings, ModelLoading::OnFirstUse);
@@ -35,19 +37,27 @@ impl EmbeddedService {
             service: Service::new(service_parts),
             node,
             tasks,
+            new_store: node_parts.is_new.then_some(node_parts.location),
         })
     }
 
     /// Like [`Self::open`], for a short command: without background work, and without the disk cache, which a server may hold.
     pub async fn open_briefly(mut settings: Settings) -> Result<Self> {
         adapt_settings(&mut settings);
-        let node = Node::without_disk_cache(&settings, &Parts::open(&settings).await?)?;
+        let node_parts = Parts::open(&settings).await?;
+        let node = Node::without_disk_cache(&settings, &node_parts)?;
         node.engine().fleet().join_queues();
         Ok(Self {
             service: Service::new(ServiceParts::open(&node, &settings).await?),
             node,
             tasks: Tasks::default(),
+            new_store: node_parts.is_new.then_some(node_parts.location),
         })
+    }
+
+    /// The location of the store, if opening has created it.
+    pub fn new_store(&self) -> Option<&str> {
+        self.new_store.as_deref()
     }
 
     /// Lets a short command run the backfills of the namespaces that it opens. Needs a tokio runtime.

@@ -81,6 +81,8 @@ pub struct NodeHealth {
     pub details: Health,
     /// Whether any namespace is unreadable.
     pub has_unreadable_namespaces: bool,
+    /// The reason why the access log cannot be read.
+    pub access_log_error: Option<String>,
 }
 
 impl Service {
@@ -157,21 +159,23 @@ impl Service {
         self.engine().draining().await;
     }
 
-    /// Checks the store and collects diagnostics. Without a valid key, they name no namespace.
+    /// Checks the store and collects diagnostics. Without a valid key, they name neither the store nor a namespace.
     pub fn health<'a>(&'a self, bearer: Option<&'a str>) -> BoxFuture<'a, NodeHealth> {
         async move {
             let mut details = self.engine().health().await;
             let has_unreadable_namespaces = !details.unreadable_namespaces.is_empty();
-            if has_unreadable_namespaces {
-                let principal = self.tenancy().auth.authenticate(bearer).await.ok();
-                details.unreadable_namespaces.retain(|(name, _)| {
-                    let principal = principal.as_deref();
-                    principal.is_some_and(|key| Action::Inspect.check(key, Some(name)).is_ok())
-                });
+            let principal = self.tenancy().auth.authenticate(bearer).await.ok();
+            details.unreadable_namespaces.retain(|(name, _)| {
+                let principal = principal.as_deref();
+                principal.is_some_and(|key| Action::Inspect.check(key, Some(name)).is_ok())
+            });
+            if principal.is_none() {
+                details.store_url.clear();
             }
             NodeHealth {
                 details,
                 has_unreadable_namespaces,
+                access_log_error: self.tenancy().log.damage(),
             }
         }
         .boxed()

@@ -26,8 +26,8 @@ impl Service {
     /// Identifies the sender of a token for this server's `identity`. Errors: `Unauthenticated`.
     pub fn authenticate_peer(&self, identity: &Identity, token: &str) -> Result<PeerCaller> {
         let peer = Identity::sender_of(token).and_then(|id| self.engine().fleet().find_peer(id));
-        let peer = peer.filter(|peer| identity.verify(&peer.record, token)).ok_or_else(|| {
-            let message = "this route is for the servers of the bucket: expected the token of one with a heartbeat";
+        let peer = peer.filter(|peer| identity.accept(&peer.record, token)).ok_or_else(|| {
+            let message = "this route is for the servers of the bucket: expected a new token of one with a heartbeat";
             Error::new(ErrorKind::Unauthenticated, Code::Unauthenticated, message)
         })?;
         Ok(PeerCaller {
@@ -38,11 +38,6 @@ impl Service {
 }
 
 impl PeerCaller {
-    /// The token that tells the caller who answers.
-    pub fn reply_token(&self, identity: &Identity) -> Arc<str> {
-        identity.token_for(self.peer.record.id)
-    }
-
     /// Whether it may still call: that right ends with its heartbeat.
     pub fn has_heartbeat(&self) -> bool {
         let peer = self.service.engine().fleet().find_peer(self.peer.record.id);

@@ -269,6 +269,10 @@ impl Tenant {
             Box::pin(self.recheck_query(request)).await?;
         }
         request.policy = self.policy();
+        // The position may be of the alias's earlier namespace.
+        if self.alias().is_some() && matches!(request.consistency, Consistency::Session { .. }) {
+            request.consistency = Consistency::Strong;
+        }
         Ok(())
     }
 

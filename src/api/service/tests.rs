@@ -209,7 +209,7 @@ fn cases() -> Vec<Case> {
         tenant!(Writer, ReadOnly, expire()),
         tenant!(Writer, ReadOnly, flush()),
         tenant!(Writer, ReadOnly, compact()),
-        tenant!(Writer, ReadOnly, begin_compaction(true)),
+        tenant!(Writer, ReadOnly, begin_compaction(Default::default())),
         tenant!(Writer, ReadOnly, begin_rewrite(1)),
         tenant!(Writer, ReadOnly, create_snapshot("first")),
         tenant!(Writer, ReadOnly, branch_from(&name("acme-source"))),

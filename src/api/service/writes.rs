@@ -6,7 +6,7 @@ use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
 use crate::config::LongText;
-use crate::engine::{FlushOutcome, IdempotencyKey, Operation, after_commit};
+use crate::engine::{CompactionOptions, FlushOutcome, IdempotencyKey, Operation, after_commit};
 use crate::error::{Error, Result};
 use crate::tenancy::{check_batch, existing};
 use crate::types::NamespaceSchema;
@@ -82,13 +82,13 @@ impl Tenant {
         self.perform(Action::Write, self.engine().flush(self.name()))
     }
 
-    /// Starts a compaction: with `if_needed`, only of what is due. Needs [`Action::Write`].
-    pub fn begin_compaction(&self, if_needed: bool) -> Call<'_, Arc<Operation>> {
+    /// Starts a compaction. Needs [`Action::Write`].
+    pub fn begin_compaction(&self, options: CompactionOptions) -> Call<'_, Arc<Operation>> {
         self.perform(
             Action::Write,
             self.engine()
                 .operations()
-                .begin_compaction(self.name(), if_needed),
+                .begin_compaction(self.name(), options),
         )
     }
 
@@ -102,11 +102,16 @@ impl Tenant {
         )
     }
 
-    /// Compacts fully and reports what that freed, which is nothing in a missing namespace. Needs [`Action::Write`].
+    /// Purges soft-deleted documents, compacts fully and reports what that freed, which is nothing in a missing namespace. Needs
+    /// [`Action::Write`].
     pub fn compact(&self) -> Call<'_, VecStoreCompaction> {
         self.perform(Action::Write, async move {
             let bytes_before = self.stored_bytes().await?;
-            let report = existing(self.engine().compact(self.name(), false).await)?;
+            let options = CompactionOptions {
+                if_needed: false,
+                purge_soft_deleted: true,
+            };
+            let report = existing(self.engine().compact_with(self.name(), options).await)?;
             Ok(VecStoreCompaction {
                 freed_bytes: bytes_before.saturating_sub(self.stored_bytes().await?),
                 removed_count: report.map_or(0, |report| report.purged_rows),

@@ -6,6 +6,7 @@ use futures::stream::{self, StreamExt};
 
 use super::Tenancy;
 use crate::access::Directory;
+use crate::engine::RetentionPeriod;
 use crate::engine::describe::{NamespacePage, Stats};
 use crate::engine::with_creation_guard;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
@@ -192,25 +193,36 @@ impl Tenancy {
         self.usage.reset(id).await
     }
 
-    /// The time at which a marked tenant is deleted.
+    /// The time at which a marked tenant is deleted; `None` also while the bucket keeps everything.
     pub fn deletion_time(&self, tenant: &TenantRecord) -> Option<Timestamp> {
-        let due_ms = match tenant.deleting_since {
-            Some(deletion_start) => deletion_start
-                .0
-                .saturating_add_unsigned(DELETION_TAKEOVER_MS),
-            None => tenant
-                .status_since
-                .0
-                .saturating_add_unsigned(self.deletion_grace_ms),
+        if tenant.status != TenantStatus::PendingDeletion {
+            return None;
+        }
+        let (since, wait_ms) = match tenant.deleting_since {
+            Some(deletion_start) => (deletion_start, DELETION_TAKEOVER_MS),
+            None => (
+                tenant.status_since,
+                self.engine
+                    .admin()
+                    .known_retention_ms(RetentionPeriod::Undelete),
+            ),
         };
-        (tenant.status == TenantStatus::PendingDeletion).then_some(Timestamp(due_ms))
+        since.0.checked_add_unsigned(wait_ms).map(Timestamp)
     }
 
     /// Deletes the marked tenants whose grace period is over. Errors: as `delete`, after all were tried. Cancel safe.
     pub async fn delete_due(&self) -> Result<()> {
+        if self
+            .log
+            .read(|directory| directory.pending_deletion().next().is_none())
+        {
+            return Ok(());
+        }
+        let admin = self.engine.admin();
+        admin.retention_ms(RetentionPeriod::Undelete).await?;
         let is_due =
             |tenant: &TenantRecord, now| self.deletion_time(tenant).is_some_and(|time| time <= now);
-        let now = self.engine.clock().now();
+        let now = admin.confirmed_time().await?;
         let due_ids: Vec<String> = self.log.read(|directory| {
             directory
                 .pending_deletion()

@@ -92,8 +92,12 @@ impl Tenancy {
     pub(super) async fn check_no_alias(&self, name: &NamespaceName) -> Result<()> {
         if !self.log.is_fresh(self.alias_settling_ms() / 2) || self.alias_target(name).is_some() {
             match self.log.refresh().await {
-                // Operators must be able to work while the log is damaged.
-                Err(error) if error.kind() == ErrorKind::Corrupted => {}
+                Err(error) if error.kind() == ErrorKind::Corrupted => {
+                    return Err(Error::unavailable(format!(
+                        "namespace `{name}` cannot be created until the access log is repaired, since an alias may have that name: {}",
+                        error.message()
+                    )));
+                }
                 outcome => outcome?,
             }
         }

@@ -82,6 +82,7 @@ impl Tenancy {
     ) -> Result<NewKey> {
         check_limit(spec.role, &spec.namespaces, limit)?;
         self.engine.check_level("the role", spec.role.level())?;
+        self.check_hidden_attributes(&spec).await?;
         let new_key = self.auth.create_key(actor, spec).await?;
         let name = &new_key.key.name;
         let reset_record = |_| async move { Ok(empty_record(name, limit)) };

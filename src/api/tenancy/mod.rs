@@ -9,6 +9,7 @@ mod aliases;
 mod cost;
 mod creation;
 mod creators;
+mod hidden;
 mod limiter;
 mod servers;
 mod usage;
@@ -65,7 +66,6 @@ pub struct Tenancy {
     /// The monotonic time until which a creator's names are not looked up again.
     lookup_pauses: Mutex<BTreeMap<String, u64>>,
     refresh_ms: u64,
-    deletion_grace_ms: u64,
     /// For a server that scales to zero: the time at which it last began to read the access log. Locked during that read.
     resumed_at: Option<AsyncMutex<Option<Timestamp>>>,
 }
@@ -131,7 +131,6 @@ impl Tenancy {
             default_max_namespaces: settings.quota.default_tier.max_namespaces(),
             lookup_pauses: Mutex::default(),
             refresh_ms: settings.auth.refresh_ms,
-            deletion_grace_ms: settings.gc.undelete_grace_ms,
             resumed_at: settings.server.scale_to_zero.then(AsyncMutex::default),
         })
     }

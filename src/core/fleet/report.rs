@@ -8,6 +8,10 @@ use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 /// The lag from which a server counts as lagging, milliseconds.
 const LAGGING_MS: u64 = 5_000;
+/// The latency of the store from which a server may count as slow, milliseconds.
+const SLOW_STORE_MS: u64 = 250;
+/// The multiple of the fastest server's latency from which it does.
+const SLOW_FACTOR: u64 = 4;
 
 /// A server's account of itself. Unknown fields are ignored, so that releases keep seeing each other.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -27,9 +31,16 @@ pub struct ServerReport {
     pub stats: ReplicationStats,
     /// Whether it has had no news for a while, and will announce the next.
     pub is_quiet: bool,
+    /// The usual duration of its small requests to the store, milliseconds; 0 if it is not known.
+    pub store_latency_ms: u64,
 }
 
 impl ServerReport {
+    /// Whether the server's link to the store is far slower than that of a server with `fastest_ms`.
+    pub fn is_slow(&self, fastest_ms: u64) -> bool {
+        self.store_latency_ms >= SLOW_STORE_MS.max(fastest_ms.saturating_mul(SLOW_FACTOR))
+    }
+
     /// Whether other servers should see this report soon after the `earlier` one.
     pub fn has_news(&self, earlier: &Self) -> bool {
         let progress = |stats: ReplicationStats| {
@@ -40,6 +51,7 @@ impl ServerReport {
             )
         };
         self.is_available != earlier.is_available
+            || self.is_slow(0) != earlier.is_slow(0)
             || self.limited_names != earlier.limited_names
             || self.warm_names != earlier.warm_names
             || self.stats.operations_pending > 0

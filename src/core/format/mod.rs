@@ -19,6 +19,7 @@ pub mod manifest;
 pub mod path;
 pub mod record;
 pub mod references;
+pub mod retention;
 pub mod segment;
 pub mod usage;
 pub mod vector_index;

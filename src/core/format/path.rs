@@ -15,6 +15,9 @@ pub fn probe(number: u128) -> String {
     format!("probe/{number:032x}")
 }
 
+/// The empty object that a node overwrites to read the store's clock from its time of modification.
+pub const CLOCK: &str = "clock";
+
 /// The certificate that the store at `location` has passed a version of the conformance checks.
 pub fn certificate(version: u32, location: &str) -> String {
     format!("certified/{version}-{:032x}", xxh3_128(location.as_bytes()))

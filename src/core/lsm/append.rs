@@ -7,6 +7,8 @@ use crate::types::{Nonce, SlotName};
 
 /// Maximum retries before the outcome is reported as unknown.
 const RETRIES_MAX: u32 = 8;
+/// Maximum throttled creates that count as no retry. The driver's time budget ends long before.
+const THROTTLED_MAX: u32 = 1_000;
 
 /// The next action for the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -51,6 +53,8 @@ pub enum AppendEvent {
     Exists,
     /// The outcome of the create is unknown.
     Unknown,
+    /// The outcome of the create is unknown, and the store asks for fewer requests.
+    Throttled,
     /// The slot was read and carries this nonce.
     SlotFound {
         /// The nonce.
@@ -76,6 +80,7 @@ pub struct Append {
     nonces: Vec<Nonce>,
     own_nonce: Option<Nonce>,
     retries: u32,
+    n_throttled: u32,
 }
 
 impl Append {
@@ -88,6 +93,7 @@ impl Append {
             nonces: vec![nonce],
             own_nonce: None,
             retries: 0,
+            n_throttled: 0,
         };
         let step = AppendStep::Create {
             slot: append.slot,
@@ -104,6 +110,10 @@ impl Append {
                 self.commit_or_check_anchor(fresh)
             }
             AppendEvent::Exists | AppendEvent::Unknown => AppendStep::ReadSlot { slot: self.slot },
+            AppendEvent::Throttled => {
+                self.n_throttled = THROTTLED_MAX.min(self.n_throttled + 1);
+                AppendStep::ReadSlot { slot: self.slot }
+            }
             AppendEvent::SlotFound { nonce } if self.nonces.contains(&nonce) => {
                 self.own_nonce = Some(nonce);
                 self.commit_or_check_anchor(false)
@@ -151,6 +161,6 @@ impl Append {
 
     fn take_retry(&mut self) -> bool {
         self.retries += 1;
-        self.retries <= RETRIES_MAX
+        self.retries <= RETRIES_MAX + self.n_throttled
     }
 }

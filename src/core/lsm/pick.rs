@@ -138,6 +138,16 @@ fn mul_div(n: u64, numerator: u64, denominator: u64) -> u64 {
 }
 
 impl Policy {
+    /// The policy for rows that take at least `row_width` bytes while they are merged, however few values they have.
+    #[must_use]
+    pub fn for_row_width(self, row_width: u64) -> Self {
+        let fitting_rows = (self.target_bytes / row_width.max(1)).max(1);
+        Self {
+            target_rows: self.target_rows.min(fitting_rows),
+            ..self
+        }
+    }
+
     fn is_whole(&self, shape: &Shape) -> bool {
         shape.size(self) >= self.target_bytes / 2
     }

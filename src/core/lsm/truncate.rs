@@ -1,34 +1,59 @@
 //! Log truncation and manifest retention.
 
+use std::collections::BTreeSet;
+
 use super::state::State;
 use crate::types::{Timestamp, WalSeq, limits};
 
 /// Minimum number of manifests retained.
 pub const MANIFESTS_KEPT: usize = 2;
 
-/// Selects the manifests to retain, newest first: the newest two, those from the last `history_ms`, and the one before
-/// them, from which the earliest states in that window are replayed.
-///
-/// `manifests`: all manifests with their write times, newest first, by the same clock as `now`. A lagging clock retains
-/// more; at least two are always retained.
-pub fn retained(manifests: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) -> Vec<WalSeq> {
-    let n_kept = match n_young(manifests, now, history_ms) {
-        0 => MANIFESTS_KEPT,
-        young => (young + 1).clamp(MANIFESTS_KEPT, limits::HISTORY_MANIFESTS_MAX),
-    };
-    manifests.iter().take(n_kept).map(|(seq, _)| *seq).collect()
+/// The time for which past states are kept.
+#[derive(Debug, Clone, Copy)]
+pub struct HistoryWindow {
+    /// The present, by the clock that dates the manifests. A lagging clock retains more.
+    pub end: Timestamp,
+    /// The length, milliseconds.
+    pub length_ms: u64,
 }
 
-/// Counts the leading manifests written within the last `history_ms`. Arguments: as for `retained`.
-pub fn n_young(manifests: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) -> usize {
-    let history_ms = i64::try_from(history_ms).unwrap_or(i64::MAX);
-    // A future timestamp (clock skew) counts as age zero.
-    let age_ms = |written: &Timestamp| now.0.saturating_sub(written.0).max(0);
-    let is_young = |written: &Timestamp| age_ms(written) < history_ms;
-    let young_manifests = manifests
-        .iter()
-        .take_while(|(_, written)| is_young(written));
-    young_manifests.count()
+impl HistoryWindow {
+    /// Selects the manifests to retain, newest first: the newest two, those within the window, and the one before them, from which the
+    /// window's earliest states are replayed. Too many are thinned out, since the log has the states between any two.
+    ///
+    /// `manifests`: all manifests with their write times, newest first.
+    pub fn retained(self, manifests: &[(WalSeq, Timestamp)]) -> Vec<WalSeq> {
+        let n_kept = (self.n_young(manifests) + 1).max(MANIFESTS_KEPT);
+        let mut seqs = Vec::from_iter(manifests.iter().take(n_kept).map(|(seq, _)| *seq));
+        while seqs.len() > limits::HISTORY_MANIFESTS_MAX {
+            thin_out(&mut seqs);
+        }
+        seqs
+    }
+
+    /// Counts the leading manifests within the window. `manifests`: as for `retained`.
+    pub fn n_young(self, manifests: &[(WalSeq, Timestamp)]) -> usize {
+        let is_young = |written_at| age_ms(written_at, self.end) < self.length_ms;
+        let manifests = manifests.iter();
+        manifests
+            .take_while(|(_, written_at)| is_young(*written_at))
+            .count()
+    }
+}
+
+/// The time from `since` to `now`. A time in the future, as by a skewed clock, has the age 0.
+pub fn age_ms(since: Timestamp, now: Timestamp) -> u64 {
+    u64::try_from(now.0.saturating_sub(since.0)).unwrap_or(0)
+}
+
+/// Drops some of too many manifests, where that leaves the shortest replays. Keeps the newest two and the oldest, and drops no neighbours.
+fn thin_out(seqs: &mut Vec<WalSeq>) {
+    let mut candidates = Vec::from_iter((MANIFESTS_KEPT..seqs.len() - 1).step_by(2));
+    let gap = |position: usize| seqs[position - 1].0.saturating_sub(seqs[position + 1].0);
+    candidates.sort_by_key(|position| gap(*position));
+    candidates.truncate(seqs.len() - limits::HISTORY_MANIFESTS_MAX);
+    let dropped_seqs = BTreeSet::from_iter(candidates.into_iter().map(|position| seqs[position]));
+    seqs.retain(|seq| !dropped_seqs.contains(seq));
 }
 
 /// The oldest block from which on the log has at most `max_bytes`. `slots`: the block and the size of each, oldest first.
@@ -64,6 +89,10 @@ pub fn floor_below(protected: &[State], current: &State, keep_blocks: u64) -> Op
 mod tests {
     use super::*;
 
+    fn retained(manifests: &[(WalSeq, Timestamp)], end: Timestamp, length_ms: u64) -> Vec<WalSeq> {
+        HistoryWindow { end, length_ms }.retained(manifests)
+    }
+
     #[test]
     fn retention_keeps_the_history_window_plus_one_manifest_and_at_least_two() {
         // Written at 900, 800, ... 100, newest first.
@@ -88,12 +117,24 @@ mod tests {
             assert_eq!(found, expected, "at {now}, {history_ms} ms");
         }
         assert_eq!(retained(&[], Timestamp(0), 350), []);
-        let many: Vec<_> = (1..=1_000)
-            .rev()
-            .map(|seq| (WalSeq(seq), Timestamp(0)))
-            .collect();
-        let found = retained(&many, Timestamp(0), 350);
-        assert_eq!(found.len(), limits::HISTORY_MANIFESTS_MAX);
-        assert_eq!(found.first(), Some(&WalSeq(1_000)));
+    }
+
+    #[test]
+    fn too_many_manifests_are_thinned_out_evenly_and_the_oldest_stays() {
+        for n_between_truncations in [1, 10, 5_000] {
+            let mut listed = Vec::new();
+            for seq in 1..=5_000 {
+                listed.insert(0, (WalSeq(seq), Timestamp(0)));
+                if seq % n_between_truncations == 0 {
+                    let kept = retained(&listed, Timestamp(0), 350);
+                    listed = kept.into_iter().map(|seq| (seq, Timestamp(0))).collect();
+                }
+            }
+            let seqs = Vec::from_iter(listed.iter().map(|(seq, _)| seq.0));
+            assert_eq!(seqs.len(), limits::HISTORY_MANIFESTS_MAX);
+            assert_eq!((&seqs[..2], seqs.last()), (&[5_000, 4_999][..], Some(&1)));
+            let longest_replay = seqs.windows(2).map(|pair| pair[0] - pair[1]).max();
+            assert!(longest_replay <= Some(80), "{longest_replay:?}");
+        }
     }
 }

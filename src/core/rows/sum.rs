@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::Xxh3;
 use arrow_array::RecordBatch;
 
 use super::{id_at, id_column, value_at};
-use crate::types::{AttrId, DocId, Value};
+use crate::types::{DocId, NamespaceSchema, Value};
 
 /// A row count and the sum of 128-bit row hashes, each over the id and the non-null attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -17,18 +17,18 @@ pub struct RowSum {
 }
 
 impl RowSum {
-    /// Adds one row of a batch; `attrs` must be ascending.
-    pub fn add_row(&mut self, batch: &RecordBatch, attrs: &[AttrId], row: usize) {
+    /// Adds one row of a batch. Attributes count by their names, since their ids depend on the order of the first writes.
+    pub fn add_row(&mut self, batch: &RecordBatch, schema: &NamespaceSchema, row: usize) {
         let mut hash = Xxh3::new();
         match id_at(id_column(batch), row) {
             DocId::Uint(id) => hash_part(&mut hash, 0, &id.to_le_bytes()),
             DocId::Uuid(id) => hash_part(&mut hash, 1, id.as_bytes()),
             DocId::String(id) => hash_part(&mut hash, 2, id.as_bytes()),
         }
-        for attr in attrs {
-            let value = value_at(batch, *attr, row);
+        for (name, attribute) in &schema.attributes {
+            let value = value_at(batch, attribute.id, row);
             if value != Value::Null {
-                hash_part(&mut hash, 3, &attr.0.to_le_bytes());
+                hash_part(&mut hash, 3, name.as_bytes());
                 add_value(&mut hash, &value);
             }
         }

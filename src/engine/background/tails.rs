@@ -7,6 +7,7 @@ use super::Jobs;
 use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Error, Result};
+use crate::format::retention::RetentionPeriod;
 use crate::lsm::State;
 use crate::lsm::state::Lifecycle;
 use crate::maintain;
@@ -194,7 +195,8 @@ impl Jobs {
         let shared = &self.shared;
         let still_ms = shared.clock.now().0.abs_diff(state.written_at.0);
         shared.bucket.kind() != StoreKind::Http
-            || still_ms < SETTLED_MS.saturating_add(shared.options.history_ms)
+            || still_ms
+                < SETTLED_MS.saturating_add(shared.known_retention_ms(RetentionPeriod::History))
             || shared
                 .entropy
                 .next_u128()

@@ -59,7 +59,7 @@ impl Catalog {
         self.shared.options.check_checkpoints()?;
         let (lookup, now) = future::try_join(
             self.resolve_live::<()>(name, None),
-            self.shared.store_time_or_own(),
+            self.shared.drop_marker_time(),
         )
         .await?;
         match lookup {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::name::{self, NameBinding};
 use super::{Attempt, Catalog};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::format::path;
 use crate::format::record::NameRecord;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
@@ -20,7 +21,9 @@ use crate::types::quota::{Footprint, Quotas};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 impl Catalog {
-    /// Drops a namespace and frees its name. Errors: `NotFound` if already dropped.
+    /// Drops a namespace and frees its name. After a purge, no undelete succeeds.
+    ///
+    /// Errors: `NotFound` if already dropped; `OutcomeUnknown` also if a purge has left the namespace only dropped.
     pub(crate) async fn drop_namespace(
         self: &Arc<Self>,
         namespace: &Arc<Namespace>,
@@ -28,12 +31,21 @@ impl Catalog {
     ) -> Result<()> {
         let last_live_state = drop_log(namespace).await?;
         self.forget(namespace);
-        // The drop is committed and the record only frees the name. The next open completes this step, so a failure here is
-        // not returned.
         let (id, name) = (namespace.id(), &namespace.name);
         let next_record = namespace.binding_record(&last_live_state) + 1;
         let marker_time = purge.then(|| purge_marker_time(&last_live_state));
-        if let Err(error) = self.free_name(name, id, next_record, marker_time).await {
+        let freeing = self.free_name(name, id, next_record, marker_time).await;
+        if let Some(marker_time) = marker_time {
+            let ending = async {
+                freeing?;
+                self.end_purged_log(namespace, marker_time).await
+            };
+            ending.await.map_err(|error| {
+                let message = format!("namespace `{name}` was deleted, but perhaps not permanently: undelete it, and purge it again");
+                Error::outcome_unknown(message).with_source(error)
+            })?;
+        } else if let Err(error) = freeing {
+            // The drop is committed and the record only frees the name. The next open completes this step.
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "name record of a dropped namespace was not written");
         }
@@ -125,6 +137,11 @@ impl Catalog {
             }
             Lifecycle::Dropped => {}
         }
+        // A branch in the making keeps a purged log from ending.
+        let purge_marker = path::dropped(purge_marker_time(&state), id);
+        if !state.pins.is_empty() && !bucket.get(&purge_marker).await?.is_missing() {
+            return Err(reaped_error(name));
+        }
         quotas.check_dimensions(&state.schema)?;
         if quotas.limits_size() {
             let footprint = namespace.footprint(&namespace.view()).await?;
@@ -209,7 +226,9 @@ fn reaped_error(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::Gone,
         Code::NamespaceReaped,
-        format!("the undelete period of namespace `{name}` is over: its documents are gone"),
+        format!(
+            "namespace `{name}` was purged, or its undelete period is over: its documents are gone"
+        ),
     )
     .with_fact(Fact::Namespace(name.to_string()))
 }

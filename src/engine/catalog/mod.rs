@@ -12,11 +12,12 @@ mod opening;
 mod pager;
 mod reap;
 mod registry;
+mod remains;
 mod retire;
 mod strays;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
 use tokio::sync::Mutex as AsyncMutex;
@@ -42,8 +43,10 @@ pub(crate) struct Catalog {
     pub(crate) shared: Arc<NodeState>,
     open: RwLock<BTreeMap<NamespaceName, Arc<Namespace>>>,
     /// Locks that serialize opens and creates. Keyed by name rather than hash, so that a hung open blocks no other
-    /// namespace. The next open prunes unused entries.
-    open_locks: Mutex<BTreeMap<NamespaceName, Weak<AsyncMutex<()>>>>,
+    /// namespace. The next open prunes unused entries. Each holds the number of the last lookup that found its name unbound.
+    open_locks: Mutex<BTreeMap<NamespaceName, Weak<AsyncMutex<u64>>>>,
+    /// The number of the last lookup that has begun.
+    n_lookups: AtomicU64,
     /// Whether the reaper is running.
     is_reaping: AtomicBool,
     /// The salt of the copies of slots.
@@ -76,6 +79,7 @@ impl Catalog {
             shared,
             open: RwLock::default(),
             open_locks: Mutex::default(),
+            n_lookups: AtomicU64::new(0),
             is_reaping: AtomicBool::new(false),
         }
     }

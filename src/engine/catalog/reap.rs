@@ -8,27 +8,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::Catalog;
+use futures::stream::{self, StreamExt};
+
 use super::lifecycle::drop_unnamed;
 use super::name::{self, NameBinding};
 use super::registry::begin_empty_log;
+use super::remains::Remains;
+use super::{Catalog, NAME_ATTEMPTS_MAX};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::format::path;
 use crate::format::record::{self, Genesis};
+use crate::format::retention::RetentionPeriod;
 use crate::lsm::erasure::{self, ErasureStep};
 use crate::lsm::state::Lifecycle;
+use crate::lsm::truncate::age_ms;
 use crate::lsm::{Entry, State};
 use crate::maintain;
 use crate::manifest::pins;
 use crate::namespace::{Namespace, NodeState, is_purge, purge_marker_time};
-use crate::store::{StoreKind, read_decoded};
+use crate::store::{ListEntry, StoreKind, read_decoded};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// Markers per list request.
 const MARKERS_PER_REQUEST: usize = 1_000;
-/// Objects deleted at once.
-const DELETE_CONCURRENCY: usize = 8;
+/// Namespaces removed at once. Each takes a dozen round trips.
+const REAP_CONCURRENCY: usize = 32;
 
 /// The result of a reaper pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -51,6 +56,36 @@ enum ReapOutcome {
     Deleted(u64),
     /// The namespace cannot be removed yet.
     Held,
+}
+
+/// The marker of a dropped incarnation.
+struct DropMarker {
+    key: String,
+    id: NamespaceId,
+    /// The time in its key.
+    time: Timestamp,
+    /// The start of the grace period.
+    grace_start: Timestamp,
+}
+
+impl DropMarker {
+    fn parse(shared: &NodeState, object: &ListEntry) -> Option<Self> {
+        let parsed_key = path::parse_dropped(&object.key).inspect_err(|error| {
+            tracing::warn!(error = %error.chain(), "skipping unrecognized object");
+        });
+        let (time, id) = parsed_key.ok()?;
+        // A fork dates its marker ahead by the grace period of a claim. Any further lead is that of a wrong clock.
+        let written_at = shared.marker_written_at(object, time);
+        let latest_start = written_at
+            .0
+            .saturating_add_unsigned(shared.options.gc.claim_grace_ms);
+        Some(Self {
+            key: object.key.clone(),
+            id,
+            time,
+            grace_start: time.clamp(written_at, Timestamp(latest_start)),
+        })
+    }
 }
 
 impl Catalog {
@@ -86,7 +121,6 @@ impl Catalog {
     ) -> Result<(ReapReport, Vec<(NamespaceId, Error)>)> {
         let mut failures = Vec::new();
         let bucket = &self.shared.bucket;
-        let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
         let mut report = ReapReport::default();
         let mut start_after: Option<String> = None;
         loop {
@@ -99,39 +133,31 @@ impl Catalog {
             if listing.is_empty() {
                 return Ok((report, failures));
             }
-            let now = self.shared.store_time_or_own().await?;
-            for object in &listing {
-                let (marker_time, id) = match path::parse_dropped(&object.key) {
-                    Ok(marker) => marker,
-                    Err(error) => {
-                        tracing::warn!(error = %error.chain(), "skipping unrecognized object");
-                        continue;
-                    }
-                };
-                let is_grace_over =
-                    now.0.saturating_sub(marker_time.0) >= grace_ms || is_purge(marker_time);
-                if !is_grace_over || self.shared.shutdown.is_triggered() {
-                    report.waiting += 1;
-                    continue;
-                }
-                let outcome = if dry_run {
-                    self.count_remaining(id).await
+            let grace_ms = self.shared.retention_ms(RetentionPeriod::Undelete).await?;
+            let now = self.shared.deletion_time(dry_run).await?;
+            let mut due_markers: BTreeMap<NamespaceId, Vec<DropMarker>> = BTreeMap::new();
+            for marker in listing
+                .iter()
+                .filter_map(|object| DropMarker::parse(&self.shared, object))
+            {
+                if is_purge(marker.time) || age_ms(marker.grace_start, now) >= grace_ms {
+                    due_markers.entry(marker.id).or_default().push(marker);
                 } else {
-                    self.reap_namespace(id, marker_time, now).await
-                };
+                    report.waiting += 1;
+                }
+            }
+            let mut outcomes = stream::iter(due_markers)
+                .map(|(id, markers)| async move {
+                    (id, self.follow_markers(markers, now, dry_run).await)
+                })
+                .buffer_unordered(REAP_CONCURRENCY);
+            while let Some((id, outcome)) = outcomes.next().await {
                 match outcome {
-                    Ok(ReapOutcome::Nothing) if dry_run => {}
-                    Ok(ReapOutcome::Nothing) => bucket.delete(&object.key).await?,
-                    Ok(ReapOutcome::Alive(namespace)) if !dry_run => {
-                        self.delete_marker(&namespace, &object.key, marker_time)
-                            .await?;
+                    Ok(own_report) => {
+                        report.namespaces += own_report.namespaces;
+                        report.objects += own_report.objects;
+                        report.waiting += own_report.waiting;
                     }
-                    Ok(ReapOutcome::Alive(_)) => {}
-                    Ok(ReapOutcome::Deleted(objects)) => {
-                        report.namespaces += 1;
-                        report.objects += objects;
-                    }
-                    Ok(ReapOutcome::Held) => report.waiting += 1,
                     Err(error) => {
                         report.waiting += 1;
                         self.shared.metrics.gc.failures_total.inc();
@@ -150,6 +176,40 @@ impl Catalog {
         }
     }
 
+    /// Acts on the due markers of one incarnation, oldest first.
+    #[boxed]
+    async fn follow_markers(
+        &self,
+        markers: Vec<DropMarker>,
+        now: Timestamp,
+        dry_run: bool,
+    ) -> Result<ReapReport> {
+        let mut report = ReapReport::default();
+        for marker in markers {
+            let outcome = if self.shared.shutdown.is_triggered() {
+                ReapOutcome::Held
+            } else if dry_run {
+                self.count_remaining(marker.id).await?
+            } else {
+                self.reap_namespace(marker.id, marker.time, now).await?
+            };
+            match outcome {
+                ReapOutcome::Nothing | ReapOutcome::Alive(_) if dry_run => {}
+                ReapOutcome::Nothing => self.shared.bucket.delete(&marker.key).await?,
+                ReapOutcome::Alive(namespace) => {
+                    self.delete_marker(&namespace, &marker.key, marker.time)
+                        .await?;
+                }
+                ReapOutcome::Deleted(objects) => {
+                    report.namespaces += 1;
+                    report.objects += objects;
+                }
+                ReapOutcome::Held => report.waiting += 1,
+            }
+        }
+        Ok(report)
+    }
+
     async fn reap_namespace(
         &self,
         id: NamespaceId,
@@ -162,51 +222,15 @@ impl Catalog {
         };
         let name = NamespaceName::parse(genesis.name())?;
         let namespace = self.open_marked(&name, id).await?;
-        let mut state = Arc::clone(&namespace.view().state);
-        if state.life != Lifecycle::Reaped {
-            if let Some(outcome) = self
-                .reason_to_skip(&name, &namespace, &state, marker_time)
-                .await?
-            {
-                return Ok(outcome);
-            }
-            // The last state stays for good, and no later erasure would find it.
-            let has_values =
-                !state.segments.is_empty() || shared.options.erasure_deadline.is_some();
-            if has_values
-                && state.erasure.is_none()
-                && shared.options.format_level >= erasure::LEVEL
-            {
-                let Some(erased_state) = begin_erasure(&namespace, &state).await? else {
-                    return Ok(ReapOutcome::Held);
-                };
-                state = erased_state;
-            }
-            // Any commit since the name was resolved, especially an undelete, defers the reap.
-            let reap = |newest_state: &State, _| {
-                Ok((newest_state.seq == state.seq).then_some(Entry::Reap))
-            };
-            if maintain::commit_with(&namespace, reap).await?.is_none() {
-                return Ok(ReapOutcome::Held);
-            }
-            shared.metrics.gc.reaped_total.inc();
-            state = Arc::clone(&namespace.view().state);
-            if state.life != Lifecycle::Reaped {
-                return Ok(ReapOutcome::Held);
-            }
+        if let Some(outcome) = self.end_log(&namespace, marker_time).await? {
+            return Ok(outcome);
         }
+        let state = Arc::clone(&namespace.view().state);
         let tombstone = path::manifest(id, state.seq);
         maintain::create_manifest(shared, id, &state).await?;
-        let (mut n_deleted, is_pinned) = delete_files(shared, id, genesis.parent()).await?;
-        for prefix in [
-            path::manifest_prefix(id),
-            path::floor_prefix(id),
-            path::joined_prefix(id),
-            path::head(id),
-            path::quarantine_prefix(id),
-        ] {
-            n_deleted += delete_prefix(shared, &prefix, &tombstone).await?;
-        }
+        let remains = Remains::list(shared, id, &tombstone).await?;
+        let (mut n_deleted, is_pinned) =
+            remains.delete_all_but_log(shared, genesis.parent()).await?;
         if state.erasure.is_some() {
             delete_hint(shared, &name, id).await?;
             for folder in [path::all_of(id), path::name_prefix(&name)] {
@@ -217,15 +241,13 @@ impl Catalog {
             erase_slots(shared, id).await?;
         }
         // Nodes with a fresh proof skip the anchor check, so the slots must stay occupied.
-        if shared.bucket.kind() == StoreKind::Http
-            && !has_outlived_proofs(shared, &tombstone, now).await?
-        {
+        if shared.bucket.kind() == StoreKind::Http && !remains.has_outlived_proofs(shared, now) {
             return Ok(match n_deleted {
                 0 => ReapOutcome::Held,
                 _ => ReapOutcome::Deleted(n_deleted),
             });
         }
-        n_deleted += maintain::delete_blocks_below(shared, id, u64::MAX).await?;
+        n_deleted += remains.delete_log(shared).await?;
         let metrics = &shared.metrics.gc;
         metrics.deleted_objects_total.inc_by(n_deleted);
         Ok(match n_deleted {
@@ -236,6 +258,70 @@ impl Catalog {
                 ReapOutcome::Deleted(n_deleted)
             }
         })
+    }
+
+    /// Commits the entry that ends a marked namespace's log, unless it has ended. Returns the reason if the log goes on.
+    async fn end_log(
+        &self,
+        namespace: &Arc<Namespace>,
+        marker_time: Timestamp,
+    ) -> Result<Option<ReapOutcome>> {
+        let shared = &self.shared;
+        let mut state = Arc::clone(&namespace.view().state);
+        if state.life == Lifecycle::Reaped {
+            return Ok(None);
+        }
+        if let Some(outcome) = self
+            .reason_to_skip(&namespace.name, namespace, &state, marker_time)
+            .await?
+        {
+            return Ok(Some(outcome));
+        }
+        // The last state stays for good, and no later erasure would find it.
+        let has_values = !state.segments.is_empty() || shared.options.erasure_deadline.is_some();
+        if has_values && state.erasure.is_none() && shared.options.format_level >= erasure::LEVEL {
+            let Some(erased_state) = begin_erasure(namespace, &state).await? else {
+                return Ok(Some(ReapOutcome::Held));
+            };
+            state = erased_state;
+        }
+        // Any commit since the name was resolved, especially an undelete, defers the reap.
+        let reap =
+            |newest_state: &State, _| Ok((newest_state.seq == state.seq).then_some(Entry::Reap));
+        if maintain::commit_with(namespace, reap).await?.is_none() {
+            return Ok(Some(ReapOutcome::Held));
+        }
+        shared.metrics.gc.reaped_total.inc();
+        Ok((namespace.view().state.life != Lifecycle::Reaped).then_some(ReapOutcome::Held))
+    }
+
+    /// Ends the log of a namespace that was just purged, since only the log orders that against an undelete.
+    ///
+    /// Errors: `Unavailable` if the namespace was undeleted first; `OutcomeUnknown`.
+    #[boxed]
+    pub(super) async fn end_purged_log(
+        &self,
+        namespace: &Arc<Namespace>,
+        marker_time: Timestamp,
+    ) -> Result<()> {
+        for _ in 0..NAME_ATTEMPTS_MAX {
+            let Some(ReapOutcome::Held) = self.end_log(namespace, marker_time).await? else {
+                break;
+            };
+            if !namespace.refresh().await?.state.pins.is_empty() {
+                break;
+            }
+        }
+        let state = &namespace.view().state;
+        let awaits_branch = state.life == Lifecycle::Dropped && !state.pins.is_empty();
+        if state.life == Lifecycle::Reaped
+            || (awaits_branch && purge_marker_time(state) == marker_time)
+        {
+            return Ok(());
+        }
+        Err(Error::unavailable(
+            "another request has changed the namespace meanwhile",
+        ))
     }
 
     /// Removes a dropped or reaped incarnation now, with all that its log and its last state hold. Returns `false` if it is live again.
@@ -250,7 +336,7 @@ impl Catalog {
         if state.life != Lifecycle::Live {
             let marker_time = purge_marker_time(&state);
             shared.mark_dropped(id, Some(marker_time)).await?;
-            let now = shared.store_time_or_own().await?;
+            let now = shared.confirmed_time().await?;
             self.reap_namespace(id, marker_time, now).await?;
         }
         let is_reaped = namespace.refresh().await?.state.life == Lifecycle::Reaped;
@@ -291,7 +377,7 @@ impl Catalog {
     /// The incarnations that await the reaper. Errors: `Unavailable`.
     pub(crate) async fn dropped_ids(&self) -> Result<BTreeSet<NamespaceId>> {
         let markers = list_markers(&self.shared).await?;
-        Ok(markers.into_iter().map(|(_, id)| id).collect())
+        Ok(markers.into_iter().map(|marker| marker.id).collect())
     }
 
     /// Whether an incarnation has neither a name nor a log: its creator stopped after the birth record.
@@ -366,23 +452,20 @@ impl Catalog {
             (_, false) if is_purge(marker_time) => None,
             // The marker may predate the undelete, or be the one that a fork starts with.
             (_, false) if state.restored.is_some() || state.reset_at.is_some() => {
-                let now = self.shared.store_time_or_own().await?;
-                (!self.is_grace_over(namespace.id(), now).await?).then_some(ReapOutcome::Held)
+                (!self.is_grace_over(namespace.id()).await?).then_some(ReapOutcome::Held)
             }
             (_, false) => None,
         })
     }
 
     /// Whether the grace period of the latest delete is over. Its marker exists, since it is written before the name is freed.
-    async fn is_grace_over(&self, id: NamespaceId, now: Timestamp) -> Result<bool> {
-        let markers = list_markers(&self.shared).await?;
-        let own_markers = markers
-            .into_iter()
-            .filter(|(marker_time, marked_id)| *marked_id == id && !is_purge(*marker_time));
-        let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
-        let last_dropped_at = own_markers.map(|(marker_time, _)| marker_time).max();
-        Ok(last_dropped_at
-            .is_some_and(|marker_time| now.0.saturating_sub(marker_time.0) >= grace_ms))
+    async fn is_grace_over(&self, id: NamespaceId) -> Result<bool> {
+        let grace_ms = self.shared.retention_ms(RetentionPeriod::Undelete).await?;
+        let now = self.shared.confirmed_time().await?;
+        let markers = list_markers(&self.shared).await?.into_iter();
+        let own_markers = markers.filter(|marker| marker.id == id && !is_purge(marker.time));
+        let last_dropped_at = own_markers.map(|marker| marker.grace_start).max();
+        Ok(last_dropped_at.is_some_and(|dropped_at| age_ms(dropped_at, now) >= grace_ms))
     }
 
     /// Deletes a live namespace's marker, unless the namespace was dropped again meanwhile.
@@ -434,7 +517,7 @@ async fn erase_slots(shared: &NodeState, id: NamespaceId) -> Result<()> {
 }
 
 /// Lists the markers of all dropped namespaces, skipping malformed keys.
-pub(super) async fn list_markers(shared: &NodeState) -> Result<Vec<(Timestamp, NamespaceId)>> {
+async fn list_markers(shared: &NodeState) -> Result<Vec<DropMarker>> {
     let mut markers = Vec::new();
     let mut start_after: Option<String> = None;
     loop {
@@ -445,10 +528,11 @@ pub(super) async fn list_markers(shared: &NodeState) -> Result<Vec<(Timestamp, N
             Some(MARKERS_PER_REQUEST),
         );
         let listing = listing.await?;
-        let parsed_markers = listing
-            .iter()
-            .map(|object| path::parse_dropped(&object.key));
-        markers.extend(parsed_markers.filter_map(Result::ok));
+        markers.extend(
+            listing
+                .iter()
+                .filter_map(|object| DropMarker::parse(shared, object)),
+        );
         match listing.last() {
             Some(last_marker) if listing.len() == MARKERS_PER_REQUEST => {
                 start_after = Some(last_marker.key.clone())
@@ -472,61 +556,4 @@ pub(crate) async fn birth_name(
 /// Reads the birth record of an incarnation, if it has one.
 pub(crate) async fn read_genesis(shared: &NodeState, id: NamespaceId) -> Result<Option<Genesis>> {
     read_decoded(&*shared.bucket, &path::genesis(id), record::decode).await
-}
-
-/// Deletes the files of a reaped namespace, and releases those of its source, unless its own branches hold them. Returns the
-/// number deleted, and whether any is held.
-async fn delete_files(
-    shared: &NodeState,
-    id: NamespaceId,
-    parent: Option<NamespaceId>,
-) -> Result<(u64, bool)> {
-    let bucket = &*shared.bucket;
-    let mut borrowed_files = match parent {
-        Some(parent) => pins::read(bucket, parent, id).await?,
-        None => BTreeSet::new(),
-    };
-    let mut files: BTreeMap<String, ()> =
-        borrowed_files.iter().map(|key| (key.clone(), ())).collect();
-    for prefix in [path::segment_prefix(id), path::deletions_prefix(id)] {
-        files.extend(
-            bucket
-                .list(&prefix, None, None)
-                .await?
-                .into_iter()
-                .map(|object| (object.key, ())),
-        );
-    }
-    let n_pinned = pins::exclude(bucket, id, &mut files).await?;
-    let n_borrowed = borrowed_files.len();
-    files.retain(|key, ()| !borrowed_files.remove(key));
-    if let Some(parent) = parent.filter(|_| borrowed_files.len() < n_borrowed) {
-        pins::shrink(bucket, parent, id, borrowed_files).await?;
-    }
-    Ok((
-        delete_keys(shared, files.into_keys().collect()).await?,
-        !n_pinned.is_empty(),
-    ))
-}
-
-/// Deletes all objects under `prefix` except `except`, and returns their count.
-async fn delete_prefix(shared: &NodeState, prefix: &str, except: &str) -> Result<u64> {
-    let keys = shared
-        .bucket
-        .list(prefix, None, None)
-        .await?
-        .into_iter()
-        .map(|object| object.key);
-    delete_keys(shared, keys.filter(|key| key != except).collect()).await
-}
-
-async fn delete_keys(shared: &NodeState, keys: Vec<String>) -> Result<u64> {
-    maintain::delete_objects(&*shared.bucket, keys, DELETE_CONCURRENCY).await
-}
-
-/// Whether an object is older than any proof a node may trust, by the store's clock.
-async fn has_outlived_proofs(shared: &NodeState, key: &str, now: Timestamp) -> Result<bool> {
-    let listing = shared.bucket.list(key, None, Some(1)).await?;
-    let written_at = listing.first().map_or(now, |object| object.last_modified);
-    Ok(now.0.saturating_sub(written_at.0) >= maintain::log_grace_ms(shared))
 }

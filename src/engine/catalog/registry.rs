@@ -1,5 +1,6 @@
 //! Open namespaces of this node: find, create on first write, close when idle or under memory pressure.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -7,9 +8,9 @@ use futures::FutureExt;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::Catalog;
 use super::name;
 use super::opening::{LOOKUP_ATTEMPTS_MAX, NamespaceLookup};
+use super::{Attempt, Catalog};
 use crate::error::{Code, Error, Result};
 use crate::format::record::{self, Genesis, NameRecord};
 use crate::format::{Effects, path, wal as codec};
@@ -28,13 +29,13 @@ use crate::wal::{AppendStatus, Proof, Wal};
 const CREATION_RECORDS_BYTES: usize = 4 << 10;
 
 impl Catalog {
-    fn open_lock(&self, name: &NamespaceName) -> Arc<Mutex<()>> {
+    fn open_lock(&self, name: &NamespaceName) -> Arc<Mutex<u64>> {
         let mut open_locks = self.open_locks.lock();
         open_locks.retain(|_, lock| lock.strong_count() > 0);
         if let Some(lock) = open_locks.get(name).and_then(Weak::upgrade) {
             return lock;
         }
-        let lock = Arc::new(Mutex::new(()));
+        let lock = Arc::new(Mutex::new(0));
         open_locks.insert(name.clone(), Arc::downgrade(&lock));
         lock
     }
@@ -76,10 +77,16 @@ impl Catalog {
                 Err(error) => return Err(error),
             }
         }
-        let _guard = self.open_lock(name).lock_owned().await;
+        let last_earlier_lookup = self.n_lookups.load(Ordering::SeqCst);
+        let mut last_unbound_lookup = self.open_lock(name).lock_owned().await;
         if let Some(open) = self.get(name) {
             return Ok(Some(NamespaceLookup::open(open)));
         }
+        // A lookup answers all requests that arrived before it began.
+        if *last_unbound_lookup > last_earlier_lookup {
+            return Ok(None);
+        }
+        let lookup_number = self.n_lookups.fetch_add(1, Ordering::SeqCst) + 1;
         Ok(
             match Span::child("open")
                 .scope(self.reopen_or_resolve(name, work))
@@ -89,7 +96,10 @@ impl Catalog {
                     self.register(Arc::clone(&lookup.namespace));
                     Some(lookup)
                 }
-                Err(_next_record) => None,
+                Err(_next_record) => {
+                    *last_unbound_lookup = lookup_number;
+                    None
+                }
             },
         )
     }
@@ -161,6 +171,16 @@ impl Catalog {
         }
         let lookup = self.resolve_live::<()>(name, None).await?.ok();
         Ok(lookup.map(|lookup| lookup.namespace))
+    }
+
+    /// Like `peek`, for the namespace that has the name now. Errors: also `NotFound` if the name is unbound.
+    pub(crate) async fn peek_live(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
+        let attempt = || async {
+            let namespace = self.peek(name).await?.ok_or_else(|| not_found(name))?;
+            let outcome = namespace.live_view().await.map(|_| Arc::clone(&namespace));
+            Attempt::from_outcome(namespace, outcome)
+        };
+        self.retry(name, attempt).await
     }
 
     /// Closes the namespaces that await no flush and are unused for `idle_ms`, and returns their count.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Catalog;
 use super::name::{self, NameBinding};
-use super::reap::{birth_name, list_markers};
+use super::reap::birth_name;
 use crate::error::{Code, Result};
 use crate::format::path::{self, KeyKind};
 use crate::lsm::state::Lifecycle;
@@ -24,8 +24,7 @@ impl Catalog {
     /// Counts strays, and marks them for the reaper unless `dry_run` is set. Skips namespaces whose keys are revoked.
     pub(crate) async fn mark_strays(&self, dry_run: bool) -> Result<u64> {
         let bucket = &*self.shared.bucket;
-        let marked_ids = list_markers(&self.shared).await?.into_iter();
-        let marked_ids: BTreeSet<NamespaceId> = marked_ids.map(|(_, id)| id).collect();
+        let marked_ids = self.dropped_ids().await?;
         let mut start_after: Option<String> = None;
         let mut n_strays = 0;
         loop {
@@ -73,11 +72,11 @@ impl Catalog {
             if is_bound_to_name {
                 continue;
             }
-            let now = self.shared.store_time_or_own().await?;
+            let now = self.shared.deletion_time(dry_run).await?;
             if now.0.saturating_sub(pin.last_modified.0) >= CREATION_MS_MAX {
                 n_strays += 1;
                 if !dry_run {
-                    self.shared.mark_dropped(branch, Some(now)).await?;
+                    self.shared.mark_dropped(branch, None).await?;
                 }
             }
         }
@@ -108,7 +107,7 @@ impl Catalog {
         if matches!(binding, NameBinding::Live { id: live, .. } if live == id) {
             return Ok(false);
         }
-        let now = self.shared.store_time_or_own().await?;
+        let now = self.shared.deletion_time(dry_run).await?;
         let state = match self.open_incarnation(&name, id, 0).await {
             Err(_) if self.is_unborn(&name, id).await? => {
                 Arc::new(State::initial(Rotation::default()))
@@ -119,11 +118,11 @@ impl Catalog {
             Lifecycle::Live if now.0.saturating_sub(birth.last_modified.0) < CREATION_MS_MAX => {
                 return Ok(false);
             }
-            Lifecycle::Live | Lifecycle::Dropped => now,
-            Lifecycle::Reaped => purge_marker_time(&state),
+            Lifecycle::Live | Lifecycle::Dropped => None,
+            Lifecycle::Reaped => Some(purge_marker_time(&state)),
         };
         if !dry_run {
-            self.shared.mark_dropped(id, Some(marker_time)).await?;
+            self.shared.mark_dropped(id, marker_time).await?;
         }
         Ok(true)
     }

@@ -3,7 +3,7 @@
 use super::handle::Namespace;
 use super::validate::check_range;
 use crate::engine::describe::{Description, Stats};
-use crate::engine::{CompactionReport, WarmProgress};
+use crate::engine::{CompactionOptions, CompactionReport, WarmProgress};
 use crate::error::Result;
 use crate::query::search::synonyms::SynonymRule;
 use crate::types::limits::{MERGE_DEAD_PERCENTS, MERGE_SEGMENT_COUNTS};
@@ -65,10 +65,20 @@ impl Namespace {
         engine.flush(&name).await.map(drop)
     }
 
-    /// Purges soft-deleted documents, flushes, combines the segments and removes deleted rows.
+    /// Flushes, combines the segments and removes deleted rows. Soft-deleted documents stay.
     pub async fn compact(&self) -> Result<CompactionReport> {
         let (engine, name) = self.target()?;
         engine.compact(&name, false).await
+    }
+
+    /// Deletes the soft-deleted documents permanently, and then [compacts](Self::compact).
+    pub async fn purge_and_compact(&self) -> Result<CompactionReport> {
+        let (engine, name) = self.target()?;
+        let options = CompactionOptions {
+            if_needed: false,
+            purge_soft_deleted: true,
+        };
+        engine.compact_with(&name, options).await
     }
 
     /// Runs only the compactions and purges that have reached their thresholds.

@@ -36,6 +36,7 @@ impl Elacsym {
         let settings = options.settings(url)?;
         let node_parts = Parts::open(&settings).await?;
         let mut node = Node::open(&settings, &node_parts).await?;
+        node.promise_retention().await;
         node.start_background(&settings);
         Ok(Self::of_node(node, settings))
     }

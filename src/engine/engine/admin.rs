@@ -7,6 +7,7 @@ use crate::boxed;
 use crate::catalog::Catalog;
 use crate::catalog::ReapReport;
 use crate::error::{Error, Result};
+use crate::format::retention::RetentionPeriod;
 use crate::lsm::state::Lifecycle;
 use crate::maintain::erasure::{ErasureWork, note_announcement};
 use crate::maintain::{self, GcReport};
@@ -16,7 +17,7 @@ use crate::query::request::Consistency;
 use crate::read;
 use crate::repair;
 use crate::rows::RowSum;
-use crate::types::{NamespaceId, NamespaceName, WalSeq};
+use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 /// The calls of operators.
 #[derive(Debug, Clone, ThreadSafe)]
@@ -50,6 +51,35 @@ impl Admin {
     pub async fn collect(&self, name: &NamespaceName, dry_run: bool) -> Result<GcReport> {
         let collect = |namespace| async move { maintain::collect(&namespace, dry_run).await };
         self.catalog.with_namespace(name, collect).await
+    }
+
+    /// The length of a period that this node obeys, milliseconds. Errors: `Unavailable`.
+    #[boxed]
+    pub async fn retention_ms(&self, period: RetentionPeriod) -> Result<u64> {
+        self.shared.retention_ms(period).await
+    }
+
+    /// Like [`Self::retention_ms`], as this node last saw the bucket's record.
+    pub fn known_retention_ms(&self, period: RetentionPeriod) -> u64 {
+        self.shared.known_retention_ms(period)
+    }
+
+    /// The length of a period that the bucket records, if any. Errors: `Unavailable`.
+    #[boxed]
+    pub async fn recorded_retention_ms(&self, period: RetentionPeriod) -> Result<Option<u64>> {
+        self.shared.recorded_retention_ms(period).await
+    }
+
+    /// Records the length of a period, also if that shortens it. Errors: `Unavailable`.
+    #[boxed]
+    pub async fn set_retention(&self, period: RetentionPeriod, length_ms: u64) -> Result<()> {
+        self.shared.set_retention(period, length_ms).await
+    }
+
+    /// A time that both the store's clock and this node's have reached. Errors: `Unavailable`.
+    #[boxed]
+    pub async fn confirmed_time(&self) -> Result<Timestamp> {
+        self.shared.confirmed_time().await
     }
 
     /// Evicts the files of a namespace from the cache, memory and disk: the next query reads them from the store.

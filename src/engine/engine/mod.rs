@@ -45,6 +45,7 @@ pub use crate::catalog::ReapReport;
 pub use crate::fleet_member::{Distribution, FleetMember, PinningStatus, Replication};
 pub use crate::format::backup::Backup;
 pub use crate::format::iceberg::Float16Columns;
+pub use crate::format::retention::RetentionPeriod;
 pub use crate::history::backup::{BackupList, BackupReport, Backups};
 pub use crate::history::iceberg::{IcebergOptions, IcebergTable, UnsignedValues};
 pub use crate::history::{
@@ -67,6 +68,7 @@ pub use crate::rows::Fields;
 pub use crate::rows::raw::datetime as parse_datetime;
 pub use crate::write::bind;
 pub use crate::write::distributed::{DistributedLoads, SegmentWriter};
+pub use crate::write::expiry::CompactionOptions;
 pub use crate::write::{BulkLoad, Widener, Writer};
 
 /// The engine of one node. Cheap to clone.

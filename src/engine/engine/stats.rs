@@ -77,6 +77,7 @@ impl Engine {
 fn namespace_stats(counts: &RowCounts, segment_bytes: &[u64], compaction: Compaction) -> Stats {
     let view = &counts.view;
     let state = &view.state;
+    let policy = compaction.policy.for_row_width(state.schema.row_width());
     let dimensions = dimensions(&state.schema).map(|(name, dims)| (name.to_owned(), dims));
     let blocks = state.blocks.iter();
     let claims = state.claims.iter();
@@ -90,12 +91,7 @@ fn namespace_stats(counts: &RowCounts, segment_bytes: &[u64], compaction: Compac
         soft_deleted_rows: counts.soft_deleted,
         live_bytes: view.tail.live_bytes + counts.segment_bytes,
         purges_soft_deleted: state.settings().merging.purge_soft_deleted == Some(true),
-        segments: segment_stats(
-            state,
-            counts.segment_rows,
-            segment_bytes,
-            &compaction.policy,
-        ),
+        segments: segment_stats(state, counts.segment_rows, segment_bytes, &policy),
         tail_rows: view.tail.live_rows,
         tail_bytes: view.tail.live_bytes,
         tail_memory_bytes: view.tail.memory_bytes,
@@ -107,7 +103,7 @@ fn namespace_stats(counts: &RowCounts, segment_bytes: &[u64], compaction: Compac
         claims: claims
             .map(|(seq, kind)| (*seq, claim_name(*kind)))
             .collect(),
-        debt_bytes: pick::debt(state, &compaction.policy),
+        debt_bytes: pick::debt(state, &policy),
         compaction,
     }
 }

@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::maintain::{self, CompactionReport, FlushOutcome};
 use crate::namespace::WarmProgress;
 use crate::types::NamespaceName;
-use crate::write::expiry;
+use crate::write::expiry::{self, CompactionOptions};
 
 impl Engine {
     /// Flushes all writes acknowledged before this call and waits for completion.
@@ -20,14 +20,28 @@ impl Engine {
     }
 
     /// Merges segments, removes deleted rows and waits for completion. With `if_needed`, runs only due merges; otherwise
-    /// fully compacts all writes acknowledged before this call. Soft-deleted documents are purged first: with `if_needed`,
-    /// only if they reach a threshold.
+    /// fully compacts all writes acknowledged before this call. Soft-deleted documents stay, unless the namespace's settings
+    /// purge them.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object; no documents are lost. Cancel
     /// safe: a started merge continues.
     #[boxed]
     pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<CompactionReport> {
-        let operation = self.operations().begin_compaction(name, if_needed).await?;
+        let options = CompactionOptions {
+            if_needed,
+            purge_soft_deleted: false,
+        };
+        self.compact_with(name, options).await
+    }
+
+    /// Like [`Self::compact`], with all options.
+    #[boxed]
+    pub async fn compact_with(
+        &self,
+        name: &NamespaceName,
+        options: CompactionOptions,
+    ) -> Result<CompactionReport> {
+        let operation = self.operations().begin_compaction(name, options).await?;
         match &operation.ended().await.outcome {
             Ok(Report::Compaction(report)) => Ok(report.clone()),
             Ok(other) => Err(Error::internal(format!(

@@ -156,8 +156,8 @@ impl FleetMember {
 
     /// Deletes the stored statuses of operations that ended long ago. Errors: `Unavailable`.
     pub async fn delete_old_statuses(&self) -> Result<()> {
-        let now = self.shared.store_time_or_own().await?;
         for entry in self.shared.bucket.list(OPERATIONS, None, None).await? {
+            let now = self.shared.confirmed_time().await?;
             if now.0 - entry.last_modified.0 > RETENTION_MS {
                 self.shared.bucket.delete(&entry.key).await?;
             }

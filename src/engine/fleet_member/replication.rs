@@ -94,6 +94,7 @@ impl Follower {
                 last_sync: Timestamp(shared.clock.now().0 - lag_ms as i64),
             },
             is_quiet: false,
+            store_latency_ms: shared.bucket.latency_ms(),
         };
         self.steps_without_news = match report.has_news(&earlier_report) {
             true => 0,

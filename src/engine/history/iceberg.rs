@@ -22,7 +22,7 @@ use crate::maintain::{self, CompactionReport};
 use crate::namespace::{GrowthPermit, Log, Namespace, View, with_segment_context};
 use crate::segment::SegmentReader;
 use crate::store::StoreKind;
-use crate::types::WalSeq;
+use crate::types::{NamespaceSchema, WalSeq};
 
 /// Attempts when flushes and merges keep overtaking the state.
 const ATTEMPTS_MAX: u32 = 8;
@@ -92,12 +92,12 @@ pub(crate) async fn load_table(
         .snapshots
         .iter()
         .filter(|(name, _)| *name != MERGE_BASE && !is_merge_head(name));
-    let mut tags = Vec::new();
+    let (mut tags, schema) = (Vec::new(), &state.schema);
     for (name, snapshot) in named_snapshots {
         tags.push(async move {
             (
                 name.clone(),
-                store_tag(namespace, name, *snapshot, options).await,
+                store_tag(namespace, name, *snapshot, schema, options).await,
             )
         });
     }
@@ -203,6 +203,7 @@ async fn store_tag(
     namespace: &Arc<Namespace>,
     name: &str,
     snapshot: lsm::Snapshot,
+    current_schema: &NamespaceSchema,
     options: IcebergOptions,
 ) -> Result<(Snapshot, GrowthPermit)> {
     if name == Table::MAIN_BRANCH {
@@ -213,6 +214,17 @@ async fn store_tag(
         &namespace.snapshot_state(snapshot).await?,
         snapshot.seq,
     );
+    for (column, attribute) in &view.schema.attributes {
+        if current_schema
+            .get(column)
+            .is_some_and(|current| current.id != attribute.id)
+        {
+            return Err(Error::invalid(format!(
+                "its column `{column}` has since been widened or replaced, so a filter on that would give some readers wrong rows: \
+                 restore the snapshot to a new namespace, and read that"
+            )));
+        }
+    }
     let bytes = COLUMN_BYTES * view.schema.attributes.len() as u64;
     let memory = namespace
         .shared

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::namespace::{NodeState, RemoteOptions};
+use crate::store::deadline::DeadlineLayer;
 use crate::store::pacing::PacingLayer;
 use crate::store::retry::{RetryLayer, RetryPolicy};
 use crate::store::{self, Bucket, Provider, StoreKind};
@@ -100,6 +101,7 @@ pub(crate) async fn open_bucket(
     let (clock, entropy) = (Arc::clone(&shared.clock), Arc::clone(&shared.entropy));
     let mut bucket = store::open(url, options).await?;
     if bucket.kind() == StoreKind::Http {
+        bucket = Arc::new(DeadlineLayer::new(bucket, Arc::clone(&clock)));
         bucket = Arc::new(PacingLayer::new(bucket, Arc::clone(&clock)));
     }
     Ok(Arc::new(RetryLayer::new(

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future;
+use futures::stream::{self, StreamExt};
 
 use super::check_running;
 use crate::boxed;
@@ -194,12 +195,14 @@ async fn capture_remote(
             };
         }
     }
-    if let Some(sealed_tail) = maintain::seal_tail(&namespace, &view).await? {
+    let mut sealed_segments = maintain::seal_tail(&namespace, &view).zip(stream::iter(0..));
+    while let Some((sealed_tail, n)) = sealed_segments.next().await {
+        let sealed_tail = sealed_tail?;
         let segment = maintain::describe_segment(
             id,
             SegmentId {
                 claim: checkpoint.seq,
-                n: 0,
+                n,
             },
             &sealed_tail,
         );

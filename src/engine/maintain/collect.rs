@@ -18,14 +18,16 @@ use super::claims::abort_claim;
 use super::commit::append_plain;
 use super::holders::{borrowed_objects, exclude_snapshots, release_merge_base};
 use super::job::spawn_job;
-use super::manifests::{create_manifest, list_manifests, load_manifest, put_manifest};
+use super::manifests::{
+    create_manifest, history_window, list_manifests, load_manifest, put_manifest,
+};
 use super::orphans::OrphanListing;
 use super::replayed::exclude_replayed;
 use super::truncate::{finish_log_cleanup, truncate_log};
 use crate::boxed;
 use crate::error::{Code, Error, Result};
 use crate::fleet::messages::DelegatedJob;
-use crate::lsm::truncate::{self, MANIFESTS_KEPT};
+use crate::lsm::truncate::{HistoryWindow, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
 use crate::manifest::{self, pins};
 use crate::namespace::Namespace;
@@ -174,8 +176,18 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
     report.kept += uploads.map(|(_, n_objects)| n_objects).sum::<u64>();
     let newest_view = namespace.view();
     let iceberg_files = listing.iceberg_files.into_iter();
-    let released_files =
-        iceberg_files.filter(|(manifest, ..)| newest_view.state.has_released(*manifest));
+    // A manifest that was only thinned out is still within the history.
+    let is_before_history = |manifest: &WalSeq| {
+        newest_view
+            .state
+            .retained
+            .range(..manifest)
+            .next()
+            .is_none()
+    };
+    let released_files = iceberg_files.filter(|(manifest, ..)| {
+        newest_view.state.has_released(*manifest) && is_before_history(manifest)
+    });
     garbage.extend(released_files.map(|(_, key, bytes)| (key, bytes)));
     let n_borrowed = pin.len();
     garbage.retain(|key, _| !pin.remove(key));
@@ -212,14 +224,15 @@ async fn exclude_needed(
     report.held += (n_unreferenced - orphans.len()) as u64;
     if !orphans.is_empty() {
         let n_before = orphans.len();
+        let window = history_window(namespace, dry_run).await?;
         let manifests = if dry_run {
-            manifests_to_keep(namespace, state).await?
+            manifests_to_keep(namespace, state, window).await?
         } else {
-            renew_manifests(namespace, orphans).await?;
+            renew_manifests(namespace, window, orphans).await?;
             list_manifests(namespace).await?
         };
         exclude_referenced(namespace, manifests.clone(), orphans).await?;
-        exclude_replayed(namespace, state, &manifests, orphans).await?;
+        exclude_replayed(namespace, state, &manifests, window, orphans).await?;
         report.kept += (n_before - orphans.len()) as u64;
     }
     let pinned_keys = pins::exclude(&*namespace.shared.bucket, namespace.id(), orphans).await?;
@@ -252,13 +265,12 @@ async fn abort_expired_claims(
 /// would never replace them. Then releases obsolete manifests.
 async fn renew_manifests(
     namespace: &Arc<Namespace>,
+    window: HistoryWindow,
     orphans: &BTreeMap<String, u64>,
 ) -> Result<()> {
     for _ in 0..MANIFESTS_KEPT {
         let manifests = list_manifests(namespace).await?;
-        let now = namespace.shared.store_time_or_own().await?;
-        let history_ms = namespace.shared.options.history_ms;
-        if truncate::n_young(&manifests, now, history_ms) > 0 {
+        if window.n_young(&manifests) > 0 {
             break;
         }
         let mut is_referenced = false;
@@ -270,7 +282,7 @@ async fn renew_manifests(
         if !is_referenced {
             break;
         }
-        put_another_manifest(namespace, manifests, now).await?;
+        put_another_manifest(namespace, manifests, window).await?;
     }
     truncate_log(namespace, 1).await
 }
@@ -279,16 +291,15 @@ async fn renew_manifests(
 async fn put_another_manifest(
     namespace: &Arc<Namespace>,
     mut manifests: Vec<(WalSeq, Timestamp)>,
-    now: Timestamp,
+    window: HistoryWindow,
 ) -> Result<()> {
     let state = {
         let mut guard = namespace.lock_log().await;
         let log = guard.get_live().await?;
         let next_seq = log.state.seq.next();
         // Include the manifest about to be written.
-        manifests.insert(0, (next_seq, now));
-        let mut retained_seqs =
-            truncate::retained(&manifests, now, namespace.shared.options.history_ms);
+        manifests.insert(0, (next_seq, window.end));
+        let mut retained_seqs = window.retained(&manifests);
         retained_seqs.retain(|seq| *seq != next_seq);
         let entry = Entry::Truncate {
             floor: None,
@@ -324,22 +335,20 @@ async fn ensure_manifest(namespace: &Namespace, state: &State) -> Result<()> {
 async fn manifests_to_keep(
     namespace: &Namespace,
     state: &State,
+    window: HistoryWindow,
 ) -> Result<Vec<(WalSeq, Timestamp)>> {
     let mut manifests = list_manifests(namespace).await?;
-    let now = namespace.shared.store_time_or_own().await?;
-    let history_ms = namespace.shared.options.history_ms;
-    let n_young = truncate::n_young(&manifests, now, history_ms);
     // The manifests it would write come first.
-    let n_new = match (n_young, history_ms) {
+    let n_new = match (window.n_young(&manifests), window.length_ms) {
         (0, 0) => MANIFESTS_KEPT,
         (0, _) => 1,
         _ => 0,
     };
     let planned_manifests = (1..=n_new as u64)
         .rev()
-        .map(|seq_offset| (WalSeq(state.seq.0 + seq_offset), now));
+        .map(|seq_offset| (WalSeq(state.seq.0 + seq_offset), window.end));
     let all_manifests: Vec<_> = planned_manifests.chain(manifests.iter().copied()).collect();
-    let retained_seqs = truncate::retained(&all_manifests, now, history_ms);
+    let retained_seqs = window.retained(&all_manifests);
     manifests.retain(|(seq, _)| retained_seqs.contains(seq) || state.is_pinned(*seq));
     Ok(manifests)
 }

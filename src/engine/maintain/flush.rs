@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::TryStreamExt;
 use tokio::sync::MutexGuard;
 
 use super::claims::{ClaimOutcome, abort_claim, acquire_claim};
@@ -255,14 +256,27 @@ async fn flush_in_background(namespace: &Arc<Namespace>) {
 
 /// Flushes and logs any failure. Returns `false` if this node is already flushing.
 pub(crate) async fn flush_unless_running(namespace: &Arc<Namespace>) -> Result<bool> {
-    let Ok(_running) = namespace.flusher.run_lock.try_lock() else {
+    let Ok(running) = namespace.flusher.run_lock.try_lock() else {
         return Ok(false);
     };
     let flush_result = flush_once(namespace).await;
     if !matches!(&flush_result, Err(error) if error.code() == Code::NamespaceNotFound) {
         record_flush(namespace, &flush_result);
     }
-    flush_result.map(|_| true)
+    release_and_clean(namespace, flush_result?, running).await;
+    Ok(true)
+}
+
+/// Lets the next flush start, and only then cleans the log: writes are refused once the unflushed rows fill their memory.
+async fn release_and_clean(
+    namespace: &Arc<Namespace>,
+    outcome: FlushOutcome,
+    running: MutexGuard<'_, ()>,
+) {
+    drop(running);
+    if let FlushOutcome::Done(_) = outcome {
+        clean_log(namespace).await;
+    }
 }
 
 /// Flushes all writes acknowledged before this call and waits for completion.
@@ -271,10 +285,12 @@ pub(crate) async fn flush_unless_running(namespace: &Arc<Namespace>) -> Result<b
 /// started flush continues.
 #[boxed]
 pub(crate) async fn flush(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
-    Ok(flush_and_hold(namespace).await?.0)
+    let (outcome, running) = flush_and_hold(namespace).await?;
+    release_and_clean(namespace, outcome, running).await;
+    Ok(outcome)
 }
 
-/// Flushes as `flush` does; no other flush of this node starts while the guard lives.
+/// Flushes as `flush` does, without cleaning the log; no other flush of this node starts while the guard lives.
 #[boxed]
 pub(crate) async fn flush_and_hold(
     namespace: &Arc<Namespace>,
@@ -332,7 +348,6 @@ async fn flush_all(
                 let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
                 let metrics = &shared.metrics.flush;
                 metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
-                clean_log(namespace).await;
                 consider_collection(namespace);
                 return Ok(flush_outcome);
             }
@@ -353,12 +368,12 @@ async fn flush_claimed(
 ) -> Result<FlushOutcome> {
     let began_ms = namespace.shared.clock.monotonic_ms();
     let mut changed_segments = namespace.changed_segments(view, view.seq).await?;
-    let sealed_segments = seal_tail(namespace, view).await?;
+    let mut sealed_segments = seal_tail(namespace, view);
     let mut segments = Vec::new();
-    if let Some(sealed_segments) = sealed_segments {
-        let point = FailPoint::UploadFlush;
+    while let Some(sealed_segment) = sealed_segments.try_next().await? {
+        let (number, point) = (segments.len() as u32, FailPoint::UploadFlush);
         let upload =
-            upload_and_cache_segment(namespace, claim, 0, sealed_segments, point, began_ms);
+            upload_and_cache_segment(namespace, claim, number, sealed_segment, point, began_ms);
         segments.push(upload.await?);
     }
     let rows: u64 = segments.iter().map(|segment| segment.rows).sum();

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
+use super::delete::delete_objects;
 use crate::boxed;
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::format::path;
-use crate::lsm::{State, truncate};
+use crate::format::retention::RetentionPeriod;
+use crate::lsm::State;
+use crate::lsm::truncate::HistoryWindow;
 use crate::manifest::{self, WriteStatus};
 use crate::namespace::{Namespace, NodeState};
 use crate::store::ListEntry;
-use crate::types::{NamespaceId, Timestamp, WalSeq, limits};
+use crate::types::{NamespaceId, Timestamp, WalSeq};
 
 /// Writes a manifest. Failures are only logged, since the log is authoritative.
 #[boxed]
@@ -68,20 +71,15 @@ pub(crate) async fn list_manifests(namespace: &Namespace) -> Result<Vec<(WalSeq,
     Ok(listing.into_iter().filter_map(manifest).collect())
 }
 
-/// Returns the listed manifests that history retention keeps, and whether it also covers the states before the first of them.
-pub(super) async fn retained_manifests(
-    namespace: &Namespace,
-    manifests: &[(WalSeq, Timestamp)],
-) -> Result<(Vec<WalSeq>, bool)> {
-    let history_ms = namespace.shared.options.history_ms;
-    let now = match history_ms {
-        0 => Timestamp(0),
-        _ => namespace.shared.store_time_or_own().await?,
+/// The end and the length of the time for which history is kept. Errors: `Unavailable`.
+pub(super) async fn history_window(namespace: &Namespace, dry_run: bool) -> Result<HistoryWindow> {
+    let shared = &namespace.shared;
+    let length_ms = shared.retention_ms(RetentionPeriod::History).await?;
+    let end = match length_ms {
+        0 => shared.clock.now(),
+        _ => shared.deletion_time(dry_run).await?,
     };
-    let retained_seqs = truncate::retained(manifests, now, history_ms);
-    let are_all_young = truncate::n_young(manifests, now, history_ms) == retained_seqs.len();
-    let covers_start = are_all_young && retained_seqs.len() < limits::HISTORY_MANIFESTS_MAX;
-    Ok((retained_seqs, covers_start))
+    Ok(HistoryWindow { end, length_ms })
 }
 
 /// Loads a manifest. Returns `None` if it is missing or corrupt.
@@ -101,11 +99,11 @@ pub(super) async fn delete_manifests(
     seqs: impl Iterator<Item = WalSeq>,
 ) -> Result<()> {
     let state = Arc::clone(&namespace.view().state);
-    for seq in seqs.filter(|seq| state.has_released(*seq)) {
-        let key = path::manifest(namespace.id(), seq);
-        namespace.shared.bucket.delete(&key).await?;
-    }
-    Ok(())
+    let released_seqs = seqs.filter(|seq| state.has_released(*seq));
+    let keys = released_seqs.map(|seq| path::manifest(namespace.id(), seq));
+    delete_objects(&*namespace.shared.bucket, keys.collect())
+        .await
+        .map(drop)
 }
 
 /// Logs and skips an unrecognized object, so that it does not block cleanup.

@@ -58,7 +58,8 @@ pub(crate) use self::snapshot::{
 };
 pub(crate) use self::suspects::{consider_repair, rebuild_if_corrupt};
 pub(crate) use self::truncate::{
-    clean_log, delete_blocks_below, erase_slots_below, finish_log_cleanup, log_grace_ms,
+    clean_log, delete_blocks_below, delete_listed_blocks, erase_slots_below, finish_log_cleanup,
+    log_grace_ms,
 };
 pub(crate) use self::upload::{
     SEAL_MEMORY_FACTOR, describe_segment, seal_tail, store_bitmap, store_deletions, upload_segment,

@@ -1,11 +1,12 @@
-//! The files of past states that no manifest lists. A node that dies after a commit writes none, and a merge may then replace the
-//! commit's files before the next. Only the log tells them from the output of a job that failed.
+//! The files of past states that no manifest lists. Manifests are thinned out, and a node that dies after a commit writes none. Only
+//! the log tells such files from the output of a job that failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::Result;
 use crate::format::path;
-use crate::lsm::{Entry, Rotation, State, truncate};
+use crate::lsm::truncate::HistoryWindow;
+use crate::lsm::{Entry, Rotation, State};
 use crate::manifest;
 use crate::namespace::Namespace;
 use crate::types::{Timestamp, WalSeq};
@@ -13,6 +14,8 @@ use crate::wal::AdvanceOutcome;
 
 /// Slots held in memory at once.
 const SLOTS_PER_STEP: u64 = 64;
+/// Slots read in one pass. Beyond them, the output of failed jobs also stays as long as the history, which may have millions of slots.
+const SLOTS_PER_PASS_MAX: u64 = 4_096;
 
 /// Removes from `orphans` every object of a state within `retention.history`. `manifests` are newest first, and reference no orphan.
 ///
@@ -21,17 +24,17 @@ pub(super) async fn exclude_replayed(
     namespace: &Namespace,
     newest_state: &State,
     manifests: &[(WalSeq, Timestamp)],
+    window: HistoryWindow,
     orphans: &mut BTreeMap<String, u64>,
 ) -> Result<()> {
-    let (id, history_ms) = (namespace.id(), namespace.shared.options.history_ms);
+    let id = namespace.id();
     let mut claims: BTreeSet<WalSeq> = orphans
         .keys()
         .filter_map(|key| path::claim_of(id, key))
         .collect();
-    if history_ms == 0 || claims.is_empty() {
+    if window.length_ms == 0 || claims.is_empty() {
         return Ok(());
     }
-    let now = namespace.shared.store_time_or_own().await?;
     let mut bounds = manifests.to_vec();
     if bounds
         .first()
@@ -39,8 +42,8 @@ pub(super) async fn exclude_replayed(
     {
         bounds.insert(0, (newest_state.seq, newest_state.written_at));
     }
-    let n_young = truncate::n_young(&bounds, now, history_ms);
-    for index in (0..n_young).rev() {
+    let mut n_slots = 0;
+    for index in (0..window.n_young(&bounds)).rev() {
         let (start, end) = (bounds.get(index + 1).map(|(seq, _)| *seq), bounds[index].0);
         if claims.first().is_none_or(|claim| *claim >= end) {
             continue;
@@ -53,9 +56,17 @@ pub(super) async fn exclude_replayed(
         // Without it, the states after it cannot be read either.
         let Some(state) = state else { continue };
         claims.retain(|claim| *claim > state.seq || state.claims.contains_key(claim));
-        if claims.first().is_some_and(|claim| *claim < end) {
-            exclude_until(namespace, state, end, orphans).await?;
+        if claims.first().is_none_or(|claim| *claim >= end) {
+            continue;
         }
+        n_slots += end.0.saturating_sub(state.seq.0);
+        if n_slots > SLOTS_PER_PASS_MAX {
+            orphans.retain(|key, _| {
+                path::claim_of(id, key).is_none_or(|claim| !claims.contains(&claim))
+            });
+            break;
+        }
+        exclude_until(namespace, state, end, orphans).await?;
     }
     Ok(())
 }

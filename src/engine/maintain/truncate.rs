@@ -2,13 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::commit::append_plain;
+use super::delete::delete_objects;
+use super::job::spawn_job;
 use super::manifests::{
-    delete_manifests, list_manifests, load_manifest, refresh_hint, retained_manifests,
+    delete_manifests, history_window, list_manifests, load_manifest, refresh_hint,
     skip_unrecognized,
 };
 use crate::boxed;
@@ -23,20 +27,60 @@ use crate::types::{NamespaceId, SlotName, WalSeq};
 
 /// Grace period between truncating and deleting slots on HTTP stores, in milliseconds on the store's clock. Longer than any
 /// node trusts a freshness proof.
-const LOG_GRACE_MS: i64 = 60 * 60 * 1_000;
+const LOG_GRACE_MS: u64 = 60 * 60 * 1_000;
 /// The grace period on Azure, where a request stays valid as long as its token: up to 28 hours.
-const AZURE_LOG_GRACE_MS: i64 = 30 * LOG_GRACE_MS;
+const AZURE_LOG_GRACE_MS: u64 = 30 * LOG_GRACE_MS;
 /// Maximum floor markers per grace period. Floors raised in quicker succession share a marker.
-const FLOOR_MARKERS_MAX: i64 = 60;
+const FLOOR_MARKERS_MAX: u64 = 60;
 /// Manifests released per truncation if no block is. An entry for each would cost more than it saves.
 const RELEASED_MANIFESTS_MIN: usize = 8;
 /// Slots emptied at once.
 const ERASE_CONCURRENCY: usize = 16;
+/// Slots per list request.
+const SLOTS_PER_REQUEST: usize = 1_000;
 
-/// Truncates the log as far as retained manifests allow and deletes obsolete objects. Failures are only logged: the
+/// Truncates the log as far as retained manifests allow. Call it without a lock that writes wait for. Failures are only logged: the
 /// next flush retries.
+///
+/// On a remote store, an hour's slots may become due at once, so a job of their own deletes them.
 pub(crate) async fn clean_log(namespace: &Arc<Namespace>) {
-    if let Err(error) = truncate_log(namespace, RELEASED_MANIFESTS_MIN).await {
+    let cleanup = async {
+        let floor = release_blocks(namespace, RELEASED_MANIFESTS_MIN).await?;
+        if floor > 0 && namespace.shared.bucket.kind() == StoreKind::Http {
+            namespace
+                .log_cleaner
+                .floor
+                .fetch_max(floor, Ordering::AcqRel);
+            spawn_job(
+                namespace,
+                |handle| &handle.log_cleaner.job,
+                |handle| delete_slots_step(handle).boxed(),
+            );
+            return Ok(());
+        }
+        delete_blocks_below(&namespace.shared, namespace.id(), floor)
+            .await
+            .map(drop)
+    };
+    warn_of_failure(namespace, cleanup.await);
+}
+
+/// Deletes the slots that are due. Returns `true` if more have become due meanwhile.
+async fn delete_slots_step(namespace: &Arc<Namespace>) -> bool {
+    let (shared, cleaner) = (&namespace.shared, &namespace.log_cleaner);
+    let floor = cleaner.floor.load(Ordering::Acquire);
+    let deletion = delete_blocks_below(shared, namespace.id(), floor);
+    let Some(outcome) = shared.shutdown.unless_triggered(deletion).await else {
+        return cleaner.job.end_step(false);
+    };
+    warn_of_failure(namespace, outcome.map(drop));
+    cleaner
+        .job
+        .end_step(cleaner.floor.load(Ordering::Acquire) > floor)
+}
+
+fn warn_of_failure(namespace: &Namespace, outcome: Result<()>) {
+    if let Err(error) = outcome {
         tracing::warn!(namespace = %namespace.name, error = %error.chain(), "log cleanup failed");
     }
 }
@@ -68,9 +112,18 @@ pub(crate) async fn finish_log_cleanup(namespace: &Arc<Namespace>, state: &State
     }
 }
 
-/// Like `clean_log`. Releases at least `min_released` manifests at a time, since each truncation costs a slot.
-#[boxed]
+/// Like `clean_log`, and waits until the slots are deleted. `min_released`: as for `release_blocks`.
 pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize) -> Result<()> {
+    let floor = release_blocks(namespace, min_released).await?;
+    delete_blocks_below(&namespace.shared, namespace.id(), floor)
+        .await
+        .map(drop)
+}
+
+/// Commits a truncation, deletes obsolete manifests, and returns the block below which slots may be deleted. Releases at least
+/// `min_released` manifests at a time, since each truncation costs a slot.
+#[boxed]
+async fn release_blocks(namespace: &Arc<Namespace>, min_released: usize) -> Result<u64> {
     let manifests = list_manifests(namespace).await?;
     let mut protected_states = Vec::with_capacity(MANIFESTS_KEPT + 1);
     for (seq, _) in &manifests {
@@ -80,15 +133,19 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
         }
     }
     let [newest, second] = protected_states.as_slice() else {
-        return Ok(());
+        return Ok(0);
     };
     let (newest, second) = (newest.seq, second.seq);
-    let (mut retained_seqs, covers_start) = retained_manifests(namespace, &manifests).await?;
+    let window = history_window(namespace, false).await?;
+    let mut retained_seqs = window.retained(&manifests);
     let first_unerased_block = namespace.view().state.first_unerased_block();
     let first_block = first_unerased_block.max(first_block_within_limit(namespace).await?);
     // No manifest precedes the earliest retained states, so they are replayed from the first slot.
-    if covers_start && first_block == 0 && namespace.view().state.floor == 0 {
-        return Ok(());
+    let needs_whole_log = window.n_young(&manifests) == manifests.len()
+        && first_block == 0
+        && namespace.view().state.floor == 0;
+    if needs_whole_log && retained_seqs.len() == manifests.len() {
+        return Ok(0);
     }
     // The manifests in between need no more of the log than the oldest does.
     while let Some(oldest_seq) = retained_seqs
@@ -106,6 +163,9 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
         }
         retained_seqs.pop();
     }
+    if needs_whole_log {
+        protected_states.clear();
+    }
     let mut retained_seqs: BTreeSet<WalSeq> = retained_seqs.into_iter().collect();
     retained_seqs.extend([newest, second]);
     let obsolete_seqs = manifests.iter().map(|(seq, _)| *seq);
@@ -120,12 +180,7 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
     );
     let floor = floor.await?;
     delete_manifests(namespace, obsolete_seqs.into_iter()).await?;
-    match floor_past_grace(namespace, floor).await? {
-        0 => Ok(()),
-        safe_floor => delete_blocks_below(&namespace.shared, namespace.id(), safe_floor)
-            .await
-            .map(drop),
-    }
+    floor_past_grace(namespace, floor).await
 }
 
 /// The oldest block that the limit on the log's size leaves to history.
@@ -151,7 +206,8 @@ async fn first_block_within_limit(namespace: &Namespace) -> Result<u64> {
     ))
 }
 
-/// Appends a truncation if blocks or enough manifests can be released. Returns the first retained block.
+/// Appends a truncation if blocks or enough manifests can be released; no block is without `protected_states`. Returns the first retained
+/// block.
 async fn append_truncation(
     namespace: &Arc<Namespace>,
     protected_states: &[State],
@@ -195,7 +251,7 @@ async fn append_truncation(
 
 /// Returns the highest floor older than the grace period, or 0. `floor` is the current floor.
 ///
-/// A floor's age comes from its marker, whose key holds the store's time, so no node has to keep running or keep the
+/// A floor's age comes from its marker, which is written after the floor is committed, so no node has to keep running or keep the
 /// namespace open meanwhile. Each floor has its own marker: if a new floor restarted the wait, a busy log would never
 /// shrink.
 async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
@@ -203,38 +259,37 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
     if bucket.kind() != StoreKind::Http || floor == 0 {
         return Ok(floor);
     }
-    // Read the clock after the floor was decided, so that no marker predates its floor.
-    let Some(now) = namespace.shared.store_time().await? else {
-        return Ok(0);
-    };
+    let now = namespace.shared.confirmed_time().await?;
     let prefix = path::floor_prefix(namespace.id());
     let listing = bucket.list(&prefix, None, None).await?;
     let parse_marker = |object: ListEntry| match path::parse_floor(namespace.id(), &object.key) {
-        Ok((marked_floor, since)) => {
-            Some((marked_floor, now.0.saturating_sub(since.0), object.key))
-        }
+        Ok((marked_floor, _)) => Some((
+            marked_floor,
+            truncate::age_ms(object.last_modified, now),
+            object.key,
+        )),
         Err(error) => skip_unrecognized(namespace, &error),
     };
-    let markers: Vec<(u64, i64, String)> = listing.into_iter().filter_map(parse_marker).collect();
+    let markers: Vec<(u64, u64, String)> = listing.into_iter().filter_map(parse_marker).collect();
     let (newest, grace_ms) = (markers.last(), log_grace_ms(&namespace.shared));
     if newest.is_none_or(|(newest, age_ms, _)| {
         *newest < floor && *age_ms >= grace_ms / FLOOR_MARKERS_MAX
     }) {
         // If the marker is not created, the next flush retries.
-        let key = path::floor(namespace.id(), floor, now);
+        // Earlier releases take the age from the key.
+        let since = namespace.shared.store_time_or_own().await?.max(now);
+        let key = path::floor(namespace.id(), floor, since);
         bucket.create(&key, Bytes::new()).await?;
     }
-    let is_past_grace = |(marked_floor, age_ms, _): &&(u64, i64, String)| {
+    let is_past_grace = |(marked_floor, age_ms, _): &&(u64, u64, String)| {
         *marked_floor <= floor && *age_ms >= grace_ms
     };
     let safe_floor = markers.iter().rev().find(is_past_grace);
     let safe_floor = safe_floor.map_or(0, |(marked_floor, ..)| *marked_floor);
-    for (_, _, key) in markers
-        .iter()
-        .filter(|(marked_floor, ..)| *marked_floor < safe_floor)
-    {
-        bucket.delete(key).await?;
-    }
+    let obsolete_markers = markers
+        .into_iter()
+        .filter(|(marked_floor, ..)| *marked_floor < safe_floor);
+    delete_objects(bucket, obsolete_markers.map(|(.., key)| key).collect()).await?;
     Ok(safe_floor)
 }
 
@@ -266,7 +321,7 @@ pub(crate) async fn erase_slots_below(
 }
 
 /// The grace period of truncated slots on an HTTP store.
-pub(crate) fn log_grace_ms(shared: &NodeState) -> i64 {
+pub(crate) fn log_grace_ms(shared: &NodeState) -> u64 {
     if shared.bucket.provider() == Some(Provider::Azure) {
         AZURE_LOG_GRACE_MS
     } else {
@@ -274,47 +329,77 @@ pub(crate) fn log_grace_ms(shared: &NodeState) -> i64 {
     }
 }
 
-/// Deletes blocks in ascending order and returns the number of slots deleted. Each head is confirmed gone before the
-/// rest of its block, so an existing head proves that no later slot has been deleted.
+/// Deletes the blocks below `floor`, and returns the number of slots deleted.
 pub(crate) async fn delete_blocks_below(
     shared: &NodeState,
     id: NamespaceId,
     floor: u64,
 ) -> Result<u64> {
-    let bucket = &*shared.bucket;
     let prefix = path::wal_prefix(id);
+    let mut start_after: Option<String> = None;
+    let mut n_deleted = 0;
+    let mut has_more = floor > 0;
+    while has_more {
+        let page = shared
+            .bucket
+            .list(&prefix, start_after.as_deref(), Some(SLOTS_PER_REQUEST));
+        let page = page.await?;
+        start_after = page.last().map(|object| object.key.clone());
+        let is_page_full = page.len() == SLOTS_PER_REQUEST;
+        let deletion = delete_listed_blocks(shared, id, page, floor).await?;
+        n_deleted += deletion.n_slots;
+        has_more = is_page_full && deletion.is_whole;
+    }
+    Ok(n_deleted)
+}
+
+/// The result of deleting listed slots.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SlotDeletion {
+    pub(crate) n_slots: u64,
+    /// Whether all listed slots are gone.
+    is_whole: bool,
+}
+
+/// Deletes the listed slots below the block `floor`, in ascending order of blocks. Each head is confirmed gone before the
+/// rest of its block, so an existing head proves that no later slot has been deleted.
+pub(crate) async fn delete_listed_blocks(
+    shared: &NodeState,
+    id: NamespaceId,
+    listing: Vec<ListEntry>,
+    floor: u64,
+) -> Result<SlotDeletion> {
+    let bucket = &*shared.bucket;
     let mut blocks: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-    for object in bucket.list(&prefix, None, None).await? {
-        let slot = match path::parse_slot(id, &object.key) {
-            Ok(slot) => slot,
+    for object in listing {
+        match path::parse_slot(id, &object.key) {
+            Ok(slot) => blocks.entry(slot.block).or_default().push(object.key),
             Err(error) => {
                 tracing::warn!(namespace_id = %id, error = %error.chain(), "skipping unrecognized object");
-                continue;
             }
-        };
-        if slot.block >= floor {
-            break;
         }
-        blocks.entry(slot.block).or_default().push(object.key);
     }
-    let mut n_deleted = 0;
-    for (block, keys) in blocks {
+    let mut deletion = SlotDeletion {
+        n_slots: 0,
+        is_whole: blocks.split_off(&floor).is_empty(),
+    };
+    for (block, mut keys) in blocks {
         let head = path::slot(id, SlotName { block, idx: 0 });
         bucket.delete(&head).await?;
         if let GetOutcome::Found(_) = bucket.get_range(&head, 0..1).await? {
-            return Ok(n_deleted);
+            deletion.is_whole = false;
+            break;
         }
         let delete_failpoint = failpoint::reach(FailPoint::DeleteLogBlock);
         if delete_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint t2"));
         }
-        for key in keys.iter().filter(|key| **key != head) {
-            bucket.delete(key).await?;
-        }
-        n_deleted += keys.len() as u64;
+        deletion.n_slots += keys.len() as u64;
+        keys.retain(|key| *key != head);
+        delete_objects(bucket, keys).await?;
         if delete_failpoint.after().await.is_some() {
             return Err(Error::outcome_unknown("failpoint t2"));
         }
     }
-    Ok(n_deleted)
+    Ok(deletion)
 }

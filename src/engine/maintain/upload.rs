@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use arrow_array::RecordBatch;
 use bytes::Bytes;
+use futures::TryFutureExt;
 use futures::future;
+use futures::stream::{self, BoxStream, StreamExt};
 use roaring::RoaringBitmap;
 
 use super::clusters::clusters_to_share;
@@ -12,6 +15,7 @@ use crate::format::segment::{self as codec, SealedSegment};
 use crate::format::{deletions, path};
 use crate::lsm::{BitmapLocation, DeletionUpdate, Deletions, Segment, SegmentId};
 use crate::namespace::{Namespace, SEARCHED_WITHIN_MS, SegmentDeletes, View};
+use crate::rows;
 use crate::runtime::{FailPoint, JobClaim, failpoint};
 use crate::segment::{SegmentFile, TwoThreadExecutor};
 use crate::store::{Ownership, StoreKind, create_once};
@@ -27,24 +31,43 @@ const SCAN_SHARE_DIVISOR: u64 = 2;
 /// Bytes that are verified and copied into the cache between two yields: whole blocks.
 const COPY_STEP_BYTES: usize = 16 * FILE_BLOCK_BYTES as usize;
 
-/// Seals the rows of a view's tail. Returns `None` if it has no live rows.
-pub(crate) async fn seal_tail(
+/// Seals the live rows of a view's tail, one segment at a time.
+///
+/// A segment has a column for every attribute. So rows from before a wide attribute was added grow, and become several segments.
+pub(crate) fn seal_tail<'a>(
+    namespace: &'a Namespace,
+    view: &'a Arc<View>,
+) -> BoxStream<'a, Result<SealedSegment>> {
+    let row_width = view.schema.row_width().max(1);
+    let target_rows = namespace.compaction_policy(&view.state).target_rows;
+    let max_rows = target_rows.max(view.tail.memory_bytes / row_width);
+    let parts = async move {
+        let tail = Arc::clone(view);
+        let visible_rows = move || tail.tail.visible();
+        let batches = namespace
+            .shared
+            .compute
+            .run_background(visible_rows)
+            .await??;
+        let parts = rows::split_batches(batches, usize::try_from(max_rows).unwrap_or(usize::MAX));
+        Ok::<_, Error>(stream::iter(parts).then(move |batches| seal_rows(namespace, view, batches)))
+    };
+    parts.try_flatten_stream().boxed()
+}
+
+async fn seal_rows(
     namespace: &Namespace,
-    view: &Arc<View>,
-) -> Result<Option<SealedSegment>> {
-    let shared = clusters_to_share(namespace, view, view.tail.live_rows).await;
+    view: &View,
+    batches: Vec<RecordBatch>,
+) -> Result<SealedSegment> {
+    let n_rows: u64 = batches.iter().map(|batch| batch.num_rows() as u64).sum();
+    let shared = clusters_to_share(namespace, view, n_rows).await;
     let schema = namespace.shared.options.stored_schema(&view.schema);
     let format_level = namespace.shared.options.format_level;
-    let view = Arc::clone(view);
+    let row_bytes = view.tail.memory_bytes.max(n_rows * schema.row_width());
     let work = move || {
-        let _memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * view.tail.memory_bytes);
-        let rows = view.tail.visible()?;
-        let n_rows: usize = rows.iter().map(|batch| batch.num_rows()).sum();
-        match n_rows {
-            0 => Ok(None),
-            _ => codec::seal_at_level(&rows, &schema, &shared, format_level, &TwoThreadExecutor)
-                .map(Some),
-        }
+        let _memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * row_bytes);
+        codec::seal_at_level(&batches, &schema, &shared, format_level, &TwoThreadExecutor)
     };
     namespace.shared.compute.run_background(work).await?
 }

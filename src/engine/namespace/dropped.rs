@@ -26,6 +26,12 @@ pub(crate) fn is_purge(marker_time: Timestamp) -> bool {
 }
 
 impl NodeState {
+    /// The timestamp for a marker with a grace period. A clock that is stuck in 1970 must not turn it into a purge.
+    pub(crate) async fn drop_marker_time(&self) -> Result<Timestamp> {
+        let earliest_time = Timestamp(PURGE_MARKER_TIME_MAX.0 + 1);
+        Ok(self.store_time_or_own().await?.max(earliest_time))
+    }
+
     /// Marks an incarnation for the reaper: dropped now, or at `marker_time`.
     pub(crate) async fn mark_dropped(
         &self,
@@ -34,7 +40,7 @@ impl NodeState {
     ) -> Result<()> {
         let marker_time = match marker_time {
             Some(marker_time) => marker_time,
-            None => self.store_time_or_own().await?,
+            None => self.drop_marker_time().await?,
         };
         create_once(&*self.bucket, &path::dropped(marker_time, id), Bytes::new()).await?;
         Ok(())

@@ -35,33 +35,23 @@ impl Namespace {
     /// Returns a view that satisfies `consistency`.
     pub(crate) async fn view_at(self: &Arc<Self>, consistency: Consistency) -> Result<Arc<View>> {
         self.check_key().await?;
-        let may_use_cached_view = !self.predates_clearing();
         match consistency {
-            Consistency::Strong => self.current_view().await,
             Consistency::Eventual {
                 max_staleness_seconds,
-            } => {
-                let allowed_ms = max_staleness_seconds.saturating_mul(1_000);
-                if may_use_cached_view && self.staleness_ms() <= allowed_ms {
-                    return Ok(self.view());
-                }
-                self.current_view().await
+            } if !self.predates_clearing()
+                && self.staleness_ms() <= max_staleness_seconds.saturating_mul(1_000) =>
+            {
+                Ok(self.view())
             }
+            Consistency::Strong | Consistency::Eventual { .. } => self.current_view().await,
+            // A position does not tell its incarnation, so the cached view may be of a namespace that had the name before.
             Consistency::PostgresLsn(lsn) => {
-                let view = self.view();
-                if may_use_cached_view && lsn.check_applied(&view.state.positions).is_ok() {
-                    return Ok(view);
-                }
-                let view = self.current_view().await?;
+                let view = self.live_view().await?;
                 lsn.check_applied(&view.state.positions)?;
                 Ok(view)
             }
             Consistency::Session { min_seq } => {
-                let view = self.view();
-                if may_use_cached_view && view.seq >= min_seq {
-                    return Ok(view);
-                }
-                let view = self.current_view().await?;
+                let view = self.live_view().await?;
                 if view.seq >= min_seq {
                     return Ok(view);
                 }

@@ -10,7 +10,7 @@ use super::bookkeeping::{Activity, CachedThesaurus, DelegatedJobs, MeasuredSegme
 use super::contention::Contention;
 use super::delete_cache::DeletedRows;
 use super::dirty_notes::DirtyTracker;
-use super::jobs::{Builder, Collector, Compactor, Flusher, VectorBuilder};
+use super::jobs::{Builder, Collector, Compactor, Flusher, LogCleaner, VectorBuilder};
 use super::log::Log;
 use super::node::Account;
 use super::node::NodeState;
@@ -55,6 +55,7 @@ pub(crate) struct Namespace {
     pub(crate) vector_builder: VectorBuilder,
     pub(crate) compactor: Compactor,
     pub(crate) collector: Collector,
+    pub(crate) log_cleaner: LogCleaner,
     /// The last mark of an erasure by this node, and the announcement that was current before it. `None` if there was none.
     pub(crate) idle_mark: Mutex<Option<(WalSeq, Announcement)>>,
     pub(crate) dirty: DirtyTracker,
@@ -104,6 +105,7 @@ impl Namespace {
             vector_builder: VectorBuilder::default(),
             compactor: Compactor::default(),
             collector: Collector::default(),
+            log_cleaner: LogCleaner::default(),
             idle_mark: Mutex::default(),
             dirty: DirtyTracker::default(),
             activity: Activity::default(),

@@ -32,10 +32,11 @@ impl Namespace {
         self.set_debt(debt);
     }
 
-    /// The node's merge policy with the namespace's overrides.
+    /// The node's merge policy with the namespace's overrides, for rows as wide as its schema.
     pub(crate) fn compaction_policy(&self, state: &State) -> Policy {
         let compaction = self.shared.options.compaction;
-        compaction.of(&state.settings().merging).policy
+        let policy = compaction.of(&state.settings().merging).policy;
+        policy.for_row_width(state.schema.row_width())
     }
 
     /// Sets this namespace's share of the merge debt gauge.

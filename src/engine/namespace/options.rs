@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::config::{EncryptionSettings, ModelSettings};
 use crate::error::{Error, Result};
 use crate::format::frame::NEWEST_LEVEL;
+use crate::format::retention::RetentionPeriod;
 use crate::lsm::erasure_rules::Deadline;
 use crate::lsm::vector_policy::IndexSizes;
 use crate::lsm::{Link, Policy, Rotation, checkpoint, vector_index};
@@ -44,6 +45,8 @@ pub struct EngineOptions {
     pub keep_blocks: u64,
     /// Retention of historical states, in milliseconds.
     pub history_ms: u64,
+    /// Whether the bucket's record may lengthen `history_ms` and the undelete period. A bucket has one if a node has set it up.
+    pub obeys_retention_record: bool,
     /// Size of a log above which its history ends early, bytes; 0 for no limit.
     pub max_log_bytes: u64,
     /// The time by which deleted and replaced values are gone, if there is one.
@@ -133,6 +136,14 @@ impl EngineOptions {
     /// The age at which a tail that awaits a flush is flushed, in milliseconds.
     pub(crate) fn flush_delay_ms(&self) -> u64 {
         flush_delay_ms(self.flush_age_ms)
+    }
+
+    /// This node's own setting of a period, in milliseconds.
+    pub(super) fn retention_ms(&self, period: RetentionPeriod) -> u64 {
+        match period {
+            RetentionPeriod::History => self.history_ms,
+            RetentionPeriod::Undelete => self.gc.undelete_grace_ms,
+        }
     }
 
     /// Checks that this node may write branches, copies, snapshots and restores.
@@ -353,6 +364,7 @@ impl Default for EngineOptions {
             rotation: Rotation::default(),
             keep_blocks: limits::KEEP_BLOCKS,
             history_ms: limits::HISTORY_MS,
+            obeys_retention_record: false,
             max_log_bytes: 0,
             erasure_deadline: None,
             scales_to_zero: false,

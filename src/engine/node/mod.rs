@@ -91,6 +91,18 @@ impl Node {
         })
     }
 
+    /// Records in the bucket how long this node keeps history and deleted namespaces, unless it records more. A short command promises
+    /// nothing, and only obeys the record. A failure is only logged, since a store that takes no writes still serves queries.
+    #[boxed]
+    pub async fn promise_retention(&self) {
+        if let Err(error) = self.engine.shared.promise_retention().await {
+            tracing::warn!(
+                error = error.chain(),
+                "retention periods were not recorded in the bucket"
+            );
+        }
+    }
+
     /// Holds the whole process under `memory.limit`, which only a server may do, and only once. Errors: `Internal`.
     pub fn enforce_memory_limit(&self, settings: &Settings) -> Result<()> {
         let cache = Arc::downgrade(&self.engine.shared.cache);

@@ -66,6 +66,7 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         maintenance_ms: settings.maintenance.interval_secs.saturating_mul(1_000),
         expiry_grace_ms: settings.maintenance.expiry_grace_secs.saturating_mul(1_000),
         history_ms: settings.retention.history_ms,
+        obeys_retention_record: true,
         max_log_bytes: settings.retention.max_log_bytes,
         erasure_deadline: match settings.retention.erasure_deadline_ms {
             0 => None,

@@ -7,6 +7,7 @@ use crate::boxed;
 use crate::config::{AUTO, Settings};
 use crate::error::Result;
 use crate::runtime::{OsEntropy, SystemClock};
+use crate::store::deadline::DeadlineLayer;
 use crate::store::hedge::HedgeLayer;
 use crate::store::instrument::{StoreMetrics, TelemetryLayer};
 use crate::store::pacing::PacingLayer;
@@ -23,6 +24,8 @@ pub struct Parts {
     pub bucket: Arc<dyn Bucket>,
     /// The bucket's URL and endpoint.
     pub location: String,
+    /// Whether opening has set up a new store.
+    pub is_new: bool,
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Randomness.
@@ -32,7 +35,8 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// Opens the store without a request to it. From the inside out: backend, metrics, hedging, pacing, retries, per-request counts.
+    /// Opens the store without a request to it. From the inside out: backend, metrics, deadlines, hedging, pacing, retries,
+    /// per-request counts.
     #[boxed]
     pub async fn open_unchecked(settings: &Settings) -> Result<Self> {
         if settings.compute.instructions != AUTO {
@@ -59,7 +63,8 @@ impl Parts {
         };
         let paced_bucket: Arc<dyn Bucket> = match instrumented_bucket.kind() {
             StoreKind::Http => {
-                let hedged_bucket = HedgeLayer::new(instrumented_bucket, Arc::clone(&clock));
+                let timed_bucket = DeadlineLayer::new(instrumented_bucket, Arc::clone(&clock));
+                let hedged_bucket = HedgeLayer::new(Arc::new(timed_bucket), Arc::clone(&clock));
                 Arc::new(PacingLayer::new(
                     Arc::new(hedged_bucket),
                     Arc::clone(&clock),
@@ -76,6 +81,7 @@ impl Parts {
         Ok(Self {
             bucket: Arc::new(CountingLayer::new(Arc::new(retrying_bucket))),
             location,
+            is_new: false,
             clock,
             entropy,
             metrics,

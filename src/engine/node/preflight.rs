@@ -16,12 +16,13 @@ use crate::config::{Settings, StorageSettings};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::record::{self, StoreRecord};
+use crate::format::retention::RetentionPeriod;
 use crate::store::gate::Gate;
 use crate::store::local::network_file_system;
 use crate::store::{
     Attempts, CreateOutcome, StoreError, StoreKind, conformance, create_once, probe,
 };
-use crate::types::NamespaceId;
+use crate::types::{NamespaceId, limits};
 
 /// Version of the conformance suite.
 const CONFORMANCE_VERSION: u32 = 2;
@@ -33,8 +34,10 @@ impl Parts {
     #[boxed]
     pub async fn open(settings: &Settings) -> Result<Self> {
         let mut node_parts = Self::open_unchecked(settings).await?;
-        if !check(&node_parts, &settings.storage).await? {
-            node_parts.add_gate();
+        match check(&node_parts, &settings.storage).await? {
+            StoreStatus::New => node_parts.is_new = true,
+            StoreStatus::Writable => {}
+            StoreStatus::Unwritable => drop(node_parts.add_gate()),
         }
         Ok(node_parts)
     }
@@ -48,7 +51,7 @@ impl Parts {
         let (mut node_parts, storage) = (unchecked.clone(), settings.storage.clone());
         let gate = node_parts.add_gate();
         let check = async move {
-            if check(&unchecked, &storage).await? {
+            if check(&unchecked, &storage).await? != StoreStatus::Unwritable {
                 gate.open();
             }
             Ok(())
@@ -65,11 +68,19 @@ impl Parts {
     }
 }
 
-/// Checks the store's conformance. Returns `false` for an existing store that rejects writes: it still serves queries, and must be
-/// checked before its first write.
-///
-/// Errors: `Unavailable` naming the store and the failed check.
-async fn check(node_parts: &Parts, storage: &StorageSettings) -> Result<bool> {
+/// The result of a store's checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StoreStatus {
+    /// Passed them, and was set up.
+    New,
+    /// Passed them.
+    Writable,
+    /// Exists, and rejects writes. It still serves queries, and must be checked before its first write.
+    Unwritable,
+}
+
+/// Checks the store's conformance. Errors: `Unavailable` naming the store and the failed check.
+async fn check(node_parts: &Parts, storage: &StorageSettings) -> Result<StoreStatus> {
     let bucket = &*node_parts.bucket;
     // In a directory, put-if-absent is `link(2)`, which works or fails but is never ignored.
     let needs_certificate = bucket.kind() == StoreKind::Http;
@@ -82,15 +93,9 @@ async fn check(node_parts: &Parts, storage: &StorageSettings) -> Result<bool> {
         .map(|bytes| record::decode::<StoreRecord>(path::STORE, &bytes))
         .transpose()?
         .is_some();
-    match check_file_system(node_parts, storage) {
-        Err(error) if is_in_use => tracing::warn!(
-            error = error.message(),
-            "store is served on an unsafe file system"
-        ),
-        outcome => outcome?,
-    }
+    check_file_system(node_parts, storage)?;
     if is_in_use && !needs_certificate {
-        return Ok(true);
+        return Ok(StoreStatus::Writable);
     }
     let is_certified = is_in_use && has_certificate;
     let outcome = if is_certified {
@@ -110,11 +115,15 @@ async fn check(node_parts: &Parts, storage: &StorageSettings) -> Result<bool> {
                 error = error.message(),
                 "store was not checked; it will be checked once it accepts writes"
             );
-            return Ok(false);
+            return Ok(StoreStatus::Unwritable);
         }
         outcome => outcome?,
     }
     if !is_in_use {
+        // A new store has a record of its retention periods, in which nothing is promised yet.
+        for period in RetentionPeriod::ALL {
+            bucket.put(&period.marker(0), Bytes::new()).await?;
+        }
         let record = StoreRecord {
             store: NamespaceId(Uuid::from_u128(node_parts.entropy.next_u128())),
             conformance: CONFORMANCE_VERSION,
@@ -125,7 +134,11 @@ async fn check(node_parts: &Parts, storage: &StorageSettings) -> Result<bool> {
     if needs_certificate && !is_certified {
         create_once(bucket, &certificate, Bytes::new()).await?;
     }
-    Ok(true)
+    Ok(if is_in_use {
+        StoreStatus::Writable
+    } else {
+        StoreStatus::New
+    })
 }
 
 /// Refuses a directory on a network file system, unless the settings allow it.
@@ -145,6 +158,41 @@ pub fn check_file_system(node_parts: &Parts, storage: &StorageSettings) -> Resul
             ),
         )),
     }
+}
+
+/// Compares the clock that dates a remote store's objects with the `Date` of its responses, and with this machine's clock.
+///
+/// Errors: `Unavailable` naming the clock that differs.
+#[boxed]
+pub async fn check_clocks(node_parts: &Parts) -> Result<()> {
+    let bucket = &*node_parts.bucket;
+    if bucket.kind() != StoreKind::Http {
+        return Ok(());
+    }
+    let key = path::probe(node_parts.entropy.next_u128());
+    bucket.put(&key, Bytes::new()).await?;
+    let (listing, read) = try_join(bucket.list(&key, None, Some(1)), bucket.get(&key)).await?;
+    bucket.delete(&key).await?;
+    let Some(written_at) = listing.first().map(|object| object.last_modified) else {
+        return Err(unfit_error(node_parts, &"a new object is not listed"));
+    };
+    let date = read.found().and_then(|object| object.store_date);
+    for (clock, time) in [
+        ("the `Date` header, which a proxy may have set,", date),
+        ("this machine's clock", Some(node_parts.clock.now())),
+    ] {
+        if let Some(time) = time
+            && time.0.abs_diff(written_at.0) > limits::CLOCK_SKEW_MS_MAX
+        {
+            return Err(Error::unavailable(format!(
+                "store {} dates a new object {}, but {clock} says {}: correct the wrong clock",
+                node_parts.location,
+                written_at.to_rfc3339(),
+                time.to_rfc3339()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Runs all conformance checks. Errors: `Unavailable` naming the store and the failed first write or check.

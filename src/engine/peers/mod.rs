@@ -122,10 +122,27 @@ impl Fleet {
         peer
     }
 
+    /// The least latency of the store that an available server reports, milliseconds.
+    fn fastest_latency_ms(&self, peers: &[Arc<Peer>]) -> u64 {
+        let available_peers = peers.iter().filter(|peer| peer.is_available());
+        let latencies = available_peers.map(|peer| peer.report().store_latency_ms);
+        let latencies = latencies.chain([self.report.load().store_latency_ms]);
+        latencies.filter(|ms| *ms > 0).min().unwrap_or(u64::MAX)
+    }
+
+    /// The servers among `peers` that take work. One with a slow link to the store would hold up all that wait for it.
+    fn workers<'a>(&self, peers: &'a [Arc<Peer>]) -> impl Iterator<Item = &'a Arc<Peer>> + use<'a> {
+        let fastest_ms = self.fastest_latency_ms(peers);
+        let peers = peers.iter();
+        peers.filter(move |peer| peer.is_available() && !peer.report().is_slow(fastest_ms))
+    }
+
     /// The other server that commits a namespace's writes; `None` if this one does.
     pub(crate) fn committer(&self, name: &NamespaceName) -> Option<Arc<Peer>> {
         let (peer, key) = (self.successor(name)?, name_key(name.as_str()));
+        let fastest_ms = self.fastest_latency_ms(&self.peers.load());
         let is_preferred = self.record.role != ServerRole::Indexer
+            && !self.report.load().is_slow(fastest_ms)
             && rendezvous_weight(self.key, key) > rendezvous_weight(peer.key, key);
         (!is_preferred).then_some(peer)
     }
@@ -146,9 +163,9 @@ impl Fleet {
     /// The other indexers that answer.
     pub(crate) fn indexers(&self) -> Vec<Arc<Peer>> {
         let peers = self.peers.load();
-        let indexers = peers
-            .iter()
-            .filter(|peer| peer.record.role == ServerRole::Indexer && peer.is_available());
+        let indexers = self
+            .workers(&peers)
+            .filter(|peer| peer.record.role == ServerRole::Indexer);
         indexers.cloned().collect()
     }
 
@@ -158,9 +175,9 @@ impl Fleet {
         has_role: fn(ServerRole) -> bool,
     ) -> Option<Arc<Peer>> {
         let (peers, key) = (self.peers.load(), name_key(name.as_str()));
-        let candidates = peers
-            .iter()
-            .filter(|peer| has_role(peer.record.role) && peer.is_available());
+        let candidates = self
+            .workers(&peers)
+            .filter(|peer| has_role(peer.record.role));
         candidates
             .max_by_key(|peer| rendezvous_weight(peer.key, key))
             .cloned()
@@ -169,9 +186,9 @@ impl Fleet {
     /// The servers that search a namespace: at least one.
     pub(crate) fn placement(&self, name: &NamespaceName, n_shards: u32, n_replicas: u32) -> Shards {
         let peers = self.peers.load();
-        let searchers = peers
-            .iter()
-            .filter(|peer| peer.record.role != ServerRole::Indexer && peer.is_available());
+        let searchers = self
+            .workers(&peers)
+            .filter(|peer| peer.record.role != ServerRole::Indexer);
         let mut members: Vec<(u64, Member)> = searchers
             .map(|peer| (peer.key, Member::Remote(Arc::clone(peer))))
             .collect();

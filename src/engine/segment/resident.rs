@@ -16,7 +16,6 @@ use super::warm::PART_BYTES;
 use crate::error::{Error, Result};
 use crate::format::segment::{Footer, VectorClusters};
 use crate::rows;
-use crate::runtime::allocator::use_huge_pages;
 use crate::store::cache::Admission;
 use crate::types::{AttrId, Bound, DocId};
 use crate::vector::kernel::prefetch;
@@ -55,9 +54,7 @@ struct Section {
 }
 
 impl Section {
-    /// As slow as a copy of the bytes.
     fn new(start: u64, bytes: Vec<u8>) -> Self {
-        use_huge_pages(&bytes);
         Self { start, bytes }
     }
 
@@ -288,7 +285,7 @@ impl SegmentReader {
                 .iter()
                 .for_each(|chunk| bytes.extend_from_slice(chunk));
         }
-        self.run(move || Section::new(range.start, bytes)).await
+        Ok(Section::new(range.start, bytes))
     }
 
     fn codes_key(&self, attr: AttrId) -> Arc<str> {

@@ -10,7 +10,6 @@ use super::vectors::VectorPiece;
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::rows::vectors::decode;
-use crate::runtime::allocator::use_huge_pages;
 use crate::store::StoreKind;
 use crate::store::cache::Purpose;
 use crate::types::{AttrId, VectorElement};
@@ -140,11 +139,6 @@ impl SegmentReader {
         while let Some(pieces) = windows.try_next().await? {
             pieces.iter().for_each(|piece| vectors.copy(piece));
         }
-        let advise = move || {
-            use_huge_pages(&vectors.bytes);
-            vectors
-        };
-        let vectors = self.compute().run_background(advise).await?;
         // Another segment may have taken the room meanwhile.
         if self.has_room_for_vectors(n_bytes) {
             self.cache()

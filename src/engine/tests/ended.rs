@@ -18,7 +18,11 @@ use crate::types::NamespaceId;
 
 /// An engine with the given undelete period and no background work.
 fn keeping(bucket: &Arc<dyn Bucket>, seed: u64, undelete_grace_ms: u64) -> Engine {
-    let options = EngineOptions {
+    engine_with(Arc::clone(bucket), seed, grace_of(undelete_grace_ms))
+}
+
+fn grace_of(undelete_grace_ms: u64) -> EngineOptions {
+    EngineOptions {
         history_ms: 0,
         gc: GarbageCollection {
             enabled: false,
@@ -26,8 +30,7 @@ fn keeping(bucket: &Arc<dyn Bucket>, seed: u64, undelete_grace_ms: u64) -> Engin
             ..GarbageCollection::default()
         },
         ..EngineOptions::default()
-    };
-    engine_with(Arc::clone(bucket), seed, options)
+    }
 }
 
 /// Three documents, of which one is in a segment.
@@ -199,6 +202,18 @@ async fn purged_namespace_is_reaped_without_a_grace_period() {
 }
 
 #[tokio::test]
+async fn purged_namespace_cannot_be_undeleted_even_if_no_reaper_has_run() {
+    let bucket = memory();
+    let engine = keeping(&bucket, 1, u64::MAX);
+    library(&engine).await;
+    engine.purge(&name()).await.expect("dropped");
+    for engine in [engine, keeping(&bucket, 2, u64::MAX)] {
+        let error = engine.undelete(&name()).await.expect_err("it is permanent");
+        assert_eq!(error.code(), Code::NamespaceReaped);
+    }
+}
+
+#[tokio::test]
 async fn reap_on_a_remote_store_keeps_the_log_until_freshness_proofs_expire() {
     let dated = Arc::new(DatedBucket::new(
         memory(),
@@ -206,7 +221,7 @@ async fn reap_on_a_remote_store_keeps_the_log_until_freshness_proofs_expire() {
         1_700_000_000_000,
     ));
     let bucket = Arc::clone(&dated) as Arc<dyn Bucket>;
-    let engine = keeping(&bucket, 1, 1_000);
+    let engine = super::engine_beside(&dated, 1, grace_of(1_000));
     let id = library(&engine).await;
     engine.delete(&name()).await.expect("dropped");
     assert_eq!(reap(&engine).await.waiting, 1, "within the grace");
@@ -319,8 +334,7 @@ async fn undelete_grace_period_counts_from_the_last_deletion() {
         StoreKind::Http,
         1_700_000_000_000,
     ));
-    let bucket = Arc::clone(&dated) as Arc<dyn Bucket>;
-    let engine = keeping(&bucket, 1, 10_000);
+    let engine = super::engine_beside(&dated, 1, grace_of(10_000));
     library(&engine).await;
     let expected = rows(&engine).await;
     for _ in 0..3 {
@@ -356,12 +370,17 @@ async fn interrupted_undelete_is_completed_by_the_next_request() {
 }
 
 #[tokio::test]
-async fn undelete_cancels_a_purge_so_the_next_delete_has_its_grace_period() {
+async fn undelete_cancels_an_unfinished_purge_so_the_next_delete_has_its_grace_period() {
     let bucket = memory();
     let engine = keeping(&bucket, 1, u64::MAX);
-    library(&engine).await;
+    let id = library(&engine).await;
     let expected = rows(&engine).await;
-    engine.purge(&name()).await.expect("dropped");
+    engine.delete(&name()).await.expect("dropped");
+    let purge_marker = crate::format::path::dropped(crate::types::Timestamp(0), id);
+    bucket
+        .put(&purge_marker, Default::default())
+        .await
+        .expect("written");
     engine.undelete(&name()).await.expect("nothing reaped it");
     engine.delete(&name()).await.expect("dropped");
     for _ in 0..3 {

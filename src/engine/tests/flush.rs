@@ -320,9 +320,17 @@ async fn truncates_behind(url: &'static str, hours: i64) {
     let mut slots_at = Vec::new();
     // Six flushes per grace period, each raising the floor. Each uses a new engine, so none outlives the grace period.
     for round in 0..15 {
-        let engine = engine_with(Arc::clone(&bucket), round + 1, options.clone());
+        let engine = super::engine_beside(&dated, round + 1, options.clone());
         churn(&engine, &mut model, round, 8).await;
         engine.flush(&name()).await.expect("a flush");
+        while super::tools::handle(&engine)
+            .await
+            .log_cleaner
+            .job
+            .is_running()
+        {
+            tokio::task::yield_now().await;
+        }
         slots_at.push(count_of(&*bucket, "/wal/").await);
         dated.pass_ms(hours * 600_000);
     }
@@ -363,7 +371,7 @@ async fn log_of_an_idle_namespace_is_truncated_by_a_later_sweep() {
         .put(&strange, bytes::Bytes::new())
         .await
         .expect("a put");
-    let looker = engine_with(Arc::clone(&bucket), 2, options);
+    let looker = super::engine_beside(&dated, 2, options);
     let look = async || looker.jobs().find_unflushed(&name()).await.expect("a look");
     assert_eq!(look().await, None);
     assert!(slots().await >= loaded, "not within the hour");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::{Either, join_all, select};
 
-use super::{engine_on, engine_with, memory, name, rows, upsert};
+use super::{engine_with, memory, name, rows, upsert};
 use crate::engine::{Engine, EngineOptions};
 use crate::store::count::CountingLayer;
 use crate::store::dated::DatedBucket;
@@ -41,7 +41,11 @@ impl Store {
     }
 
     fn engine(&self, seed: u64) -> Engine {
-        engine_on(Arc::clone(&self.counting) as Arc<dyn Bucket>, seed)
+        let world = super::World {
+            clock: Arc::clone(&self.dated) as _,
+            ..super::world_on(Arc::clone(&self.counting) as _, seed)
+        };
+        Engine::new(world, EngineOptions::default())
     }
 
     fn pass_ms(&self, ms: i64) {

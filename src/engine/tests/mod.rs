@@ -14,6 +14,7 @@ use crate::query::request::{Consistency, Include, Paging, Query, RankBy};
 use crate::runtime::{ComputePool, ManualClock, SeededEntropy};
 use crate::store::Bucket;
 use crate::store::count::{CountingLayer, StoreCounts};
+use crate::store::dated::DatedBucket;
 use crate::store::fault::{CreateFault, FaultLayer, FaultRates};
 use crate::store::object::ObjectBucket;
 use crate::telemetry::Metrics;
@@ -47,6 +48,7 @@ mod quiet;
 mod read_view;
 mod repair;
 mod replaced;
+mod retention;
 mod salvage;
 mod segments;
 mod settings;
@@ -83,6 +85,15 @@ fn engine_on(bucket: Arc<dyn Bucket>, seed: u64) -> Engine {
 
 fn engine_with(bucket: Arc<dyn Bucket>, seed: u64, options: EngineOptions) -> Engine {
     Engine::new(world_on(bucket, seed), options)
+}
+
+/// An engine whose clock moves with the store's.
+fn engine_beside(dated: &Arc<DatedBucket>, seed: u64, options: EngineOptions) -> Engine {
+    let world = World {
+        clock: Arc::clone(dated) as _,
+        ..world_on(Arc::clone(dated) as _, seed)
+    };
+    Engine::new(world, options)
 }
 
 fn world_on(bucket: Arc<dyn Bucket>, seed: u64) -> World {

@@ -145,7 +145,7 @@ impl Wal {
                 },
                 AdvanceStep::CheckAnchor(anchor) => {
                     if self.anchor_holds(anchor).await? {
-                        proof.renew(missing_date);
+                        proof.renew(self.plausible(missing_date));
                         advance.step(AdvanceEvent::AnchorHolds)
                     } else {
                         advance.step(AdvanceEvent::AnchorBroken)

@@ -70,7 +70,11 @@ impl Wal {
                         Ok(CreateOutcome::Unknown(error)) => {
                             retry_after_ms = error.retry_after_ms();
                             last_failure = Some(error.to_string());
-                            AppendEvent::Unknown
+                            if error.is_throttled() {
+                                AppendEvent::Throttled
+                            } else {
+                                AppendEvent::Unknown
+                            }
                         }
                         // A rejected first attempt means that nothing was written. A rejected retry says nothing about
                         // earlier attempts.
@@ -86,7 +90,7 @@ impl Wal {
                 AppendStep::ReadSlot { slot } => self.read_nonce(slot, &mut last_failure).await,
                 AppendStep::CheckAnchor(anchor) => match self.prove(anchor).await {
                     Ok(true) => {
-                        proof.renew(created_date);
+                        proof.renew(self.plausible(created_date));
                         AppendEvent::AnchorHolds
                     }
                     Ok(false) => AppendEvent::AnchorBroken,

@@ -14,7 +14,7 @@ use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path, wal as codec};
 use crate::lsm::{Anchor, Link, SlotHeader};
 use crate::store::{Bucket, StoreKind, VerifiedRead, read_verified};
-use crate::types::{Clock, Entropy, NamespaceId, SlotName, Timestamp};
+use crate::types::{Clock, Entropy, NamespaceId, SlotName, Timestamp, limits};
 
 pub use crate::lsm::Proof;
 pub use advance::AdvanceOutcome;
@@ -134,7 +134,12 @@ impl Wal {
 
     /// Whether a response with this store date can be trusted without an anchor check.
     fn is_fresh(&self, proof: Proof, reply: Option<Timestamp>) -> bool {
-        self.may_skip_anchor && proof.is_fresh(reply)
+        self.may_skip_anchor && proof.is_fresh(self.plausible(reply))
+    }
+
+    /// Returns the date of a response if this node's clock roughly agrees. A wrong date would make an old proof seem fresh.
+    fn plausible(&self, date: Option<Timestamp>) -> Option<Timestamp> {
+        date.filter(|date| date.0.abs_diff(self.clock.now().0) <= limits::CLOCK_SKEW_MS_MAX)
     }
 
     /// Reads only the header of a slot; `None` if it does not exist.

@@ -49,7 +49,7 @@ impl Wal {
                         if let Anchor::Head { .. } = anchor {
                             record_log_check(codec::HEADER_BYTES);
                         }
-                        proof.renew(missing_date);
+                        proof.renew(self.plausible(missing_date));
                         ProbeEvent::AnchorHolds
                     } else {
                         ProbeEvent::AnchorBroken

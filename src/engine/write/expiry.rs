@@ -69,14 +69,29 @@ async fn reclaim(namespace: &Arc<Namespace>) -> Result<()> {
     Ok(())
 }
 
+/// The options of a requested compaction.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CompactionOptions {
+    /// Whether to run only the purges and merges that are due.
+    pub if_needed: bool,
+    /// Whether to purge soft-deleted documents, also if the namespace's settings keep them.
+    pub purge_soft_deleted: bool,
+}
+
 /// Runs a requested compaction, with the purges that precede it.
 pub(crate) async fn purge_and_compact(
     namespace: &Arc<Namespace>,
-    if_needed: bool,
+    options: CompactionOptions,
 ) -> Result<CompactionReport> {
-    namespace.current_view().await?;
+    let if_needed = options.if_needed;
+    let settings = namespace.current_view().await?.state.settings().merging;
     let n_expired = purge_after_grace(namespace).await?;
-    let n_soft_deleted = purge_soft_deleted(namespace, if_needed).await?;
+    let n_soft_deleted = if options.purge_soft_deleted || settings.purge_soft_deleted == Some(true)
+    {
+        purge_soft_deleted(namespace, if_needed).await?
+    } else {
+        0
+    };
     let mut report = maintain::compact(namespace, if_needed && n_soft_deleted == 0).await?;
     report.purged_rows = n_expired + n_soft_deleted;
     report.reason = report

@@ -11,9 +11,7 @@ use crate::types::document::{RawAttributes, RawValue, SchemaSpec};
 use crate::types::multi_vector::ENCODING_DIMS;
 use crate::types::operation::OperationKind;
 use crate::types::write::WriteBatch;
-use crate::types::{
-    AttributeType, NamespaceName, NamespaceSchema, ScalarType, VectorElement, limits,
-};
+use crate::types::{AttributeType, NamespaceName, NamespaceSchema, VectorElement, limits};
 
 /// Copies of the columns during a commit: the rows, their frame, and the slot.
 pub(super) const COLUMN_COPIES: u64 = 3;
@@ -95,7 +93,7 @@ impl Columns<'_> {
     fn known_width(&self) -> Option<u64> {
         let stored_kind = self.schema.get(&self.path).map(|attribute| attribute.kind);
         let kind = stored_kind.or_else(|| Some(self.spec?.attributes.get(&self.path)?.kind));
-        kind.map(width)
+        kind.map(AttributeType::column_width)
             .or_else(|| self.inferred_widths.get(&self.path).copied())
     }
 
@@ -117,34 +115,14 @@ impl Columns<'_> {
     }
 
     fn row_width(&self) -> u64 {
-        let stored = self
-            .schema
-            .attributes
-            .values()
-            .map(|attribute| width(attribute.kind));
         let declared = self.spec.iter().flat_map(|spec| &spec.attributes);
         let declared = declared.filter(|(name, _)| self.schema.get(name).is_none());
         let declared = declared.map(|(_, attribute)| {
             let is_indexed = attribute.multi_vector.is_some_and(|shape| shape.is_indexed);
-            width(attribute.kind)
+            attribute.kind.column_width()
                 + u64::from(is_indexed) * (ENCODING_DIMS * VectorElement::F16.bytes()) as u64
         });
-        stored
-            .chain(declared)
-            .chain(self.inferred_widths.values().copied())
-            .sum()
-    }
-}
-
-/// The bytes of a missing value: those of a present one, or of its offset.
-fn width(kind: AttributeType) -> u64 {
-    match kind {
-        AttributeType::Vector { dims, element } => u64::from(dims) * element.bytes() as u64,
-        AttributeType::Scalar(ScalarType::Bool) => 0,
-        AttributeType::Scalar(ScalarType::Uuid) => 16,
-        AttributeType::Scalar(
-            ScalarType::Int | ScalarType::Uint | ScalarType::Float | ScalarType::Datetime,
-        ) => 8,
-        _ => 4,
+        let new_widths = declared.chain(self.inferred_widths.values().copied());
+        self.schema.row_width() + new_widths.sum::<u64>()
     }
 }

@@ -1,10 +1,11 @@
 //! `elacsym admin`: API keys, tenants, usage and the audit log. Prints JSON, a line for each item of a list.
 
 use clap::{Args, Subcommand};
+use elacsym_api::EmbeddedService;
 use elacsym_client::{Admin, Pages};
 use serde_json::{Map, Value, json};
 
-use super::target::{TargetArgs, with_client};
+use super::target::{TargetArgs, with_client, with_client_and_service};
 use crate::error::{Error, Result};
 
 #[derive(Debug, Args)]
@@ -57,6 +58,9 @@ enum KeyCommand {
         /// Hide these attributes from the key; may be repeated
         #[arg(long, value_name = "ATTRIBUTES", value_delimiter = ',')]
         hide: Vec<String>,
+        /// Accept attributes for --hide that none of the key's namespaces has yet
+        #[arg(long, requires = "hide")]
+        allow_unknown_attributes: bool,
         /// Seconds after which the key expires [default: no expiry]
         #[arg(long, value_name = "SECONDS")]
         ttl_seconds: Option<u64>,
@@ -191,6 +195,7 @@ fn keys(command: &KeyCommand) -> Result<()> {
             namespaces,
             filter,
             hide,
+            allow_unknown_attributes,
             ttl_seconds,
             max_namespaces,
         } => {
@@ -209,6 +214,9 @@ fn keys(command: &KeyCommand) -> Result<()> {
             // Older servers refuse the field, even if it is null.
             if let Some(max) = max_namespaces {
                 body["quotas"] = json!({"max_namespaces": max});
+            }
+            if *allow_unknown_attributes {
+                body["allow_unknown_attributes"] = json!(true);
             }
             print_secret(&key.target, async |admin| admin.create_key(&body).await)
         }
@@ -277,7 +285,14 @@ fn print_reply(target: &TargetArgs, call: impl AsyncFnOnce(Admin) -> Result<Valu
 
 /// Prints only a new secret to standard output, so that a script can capture it.
 fn print_secret(target: &TargetArgs, call: impl AsyncFnOnce(Admin) -> Result<Value>) -> Result<()> {
-    let key = with_client(target, async |client| call(client.admin()).await)?;
+    let key = with_client_and_service(target, async |client, bucket| {
+        if let Some(location) = bucket.and_then(EmbeddedService::new_store) {
+            eprintln!(
+                "elacsym: note: created the new, empty store {location}: only servers on that store will know the key"
+            );
+        }
+        call(client.admin()).await
+    })?;
     eprintln!("the secret of key {} is shown only once:", key["name"]);
     println!("{}", key["key"].as_str().unwrap_or_default());
     Ok(())

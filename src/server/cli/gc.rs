@@ -1,5 +1,6 @@
 //! `elacsym gc`: deletes unreferenced objects, or lists them in a dry run.
 
+use super::retention::note_unrecorded_periods;
 use super::startup;
 use crate::config::Settings;
 use crate::db::{Node, Parts};
@@ -20,6 +21,7 @@ pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) ->
         settings.gc.enabled = false;
         let node = Node::without_disk_cache(&settings, &node_parts)?;
         let engine = node.engine();
+        note_unrecorded_periods(engine.admin()).await?;
         let outcome = match name {
             Some(name) => collect(engine, &name, dry_run, &mut GcReport::default()).await,
             None => collect_all(engine, dry_run).await,

@@ -202,7 +202,9 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
         args.destination.check(namespace).await?;
         let mut body = args.destination.body();
         body["destination_url"] = json!(repository.from);
-        Ok(vec![namespace.restore_backup(&name, &body).await?])
+        let mut reply = namespace.restore_backup(&name, &body).await?;
+        reply["backup"] = json!(name);
+        Ok(vec![reply])
     })
 }
 
@@ -230,6 +232,7 @@ impl Repository {
             None => {
                 let listing = namespace.backups(self.from.as_deref()).await?;
                 check_readable(&listing, "the newest may be among them, so name a backup")?;
+                check_one_namespace(namespace.name(), &listing)?;
                 let newest_backup = listing
                     .backups
                     .last()
@@ -246,6 +249,32 @@ impl Repository {
         validate_name("backup", &name)?;
         Ok(name)
     }
+}
+
+/// Fails if the backups are of several namespaces that have had one name, since the newest backup may then be of a stray.
+fn check_one_namespace(name: &NamespaceName, listing: &Backups) -> Result<()> {
+    let mut newest_backups: Vec<&Value> = Vec::new();
+    for backup in &listing.backups {
+        newest_backups.retain(|earlier| earlier["namespace_id"] != backup["namespace_id"]);
+        newest_backups.push(backup);
+    }
+    if newest_backups.len() <= 1 {
+        return Ok(());
+    }
+    let describe = |backup: &Value| {
+        let text = |field: &str| backup[field].as_str().unwrap_or_default();
+        format!(
+            "`{}` ({} rows, {})",
+            text("name"),
+            backup["rows"],
+            text("created_at")
+        )
+    };
+    Err(Error::invalid(format!(
+        "the backups are of {} different namespaces that were called `{name}`, so name a backup; the newest of each: {}",
+        newest_backups.len(),
+        Vec::from_iter(newest_backups.into_iter().map(describe)).join(", ")
+    )))
 }
 
 /// Fails if a listing of backups names unreadable ones.

@@ -47,7 +47,10 @@ pub(super) fn mcp(args: &McpArgs) -> Result<()> {
 
 async fn offer(tools: impl ServerHandler, client: &Client, folder: Option<&Folder>) -> Result<()> {
     match folder {
-        Some(folder) => serve(folder.tools(tools), folder.follow(client)).await,
+        Some(folder) => {
+            folder.check_model(client).await?;
+            serve(folder.tools(tools), folder.follow(client)).await
+        }
         None => serve(tools, std::future::pending()).await,
     }
 }

@@ -15,7 +15,7 @@ pub(super) struct McpArgs {
     /// Namespace to import the folder into [default: the name of the folder]
     #[arg(long, short, requires = "folder")]
     pub(super) namespace: Option<String>,
-    /// Import the folder without an embedding model, for search by keywords only. An index that already has vectors keeps its model
+    /// Import the folder without an embedding model, for search by keywords only. This is refused for an index that already has a model
     #[arg(long, requires = "folder")]
     pub(super) no_embed: bool,
     /// Options of `elacsym import` to apply to the folder, given after --

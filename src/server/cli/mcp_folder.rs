@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Parser;
-use elacsym_client::Client;
+use elacsym_client::{Client, if_found};
 use elacsym_importer::{Event, Import, Observer, Progress, Work};
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, ContentBlock, ListToolsResult, PaginatedRequestParams,
@@ -40,6 +40,8 @@ pub(super) struct Folder {
     printer: Printer,
     /// The folder above, from which the sources start, wherever the client has started the command.
     root: PathBuf,
+    name: NamespaceName,
+    forbids_model: bool,
     instructions: String,
     status: Arc<Mutex<Status>>,
 }
@@ -173,7 +175,25 @@ impl Folder {
             ),
             root: path.parent().unwrap_or(&path).to_owned(),
             status: Arc::default(),
+            name,
+            forbids_model: args.no_embed,
         })
+    }
+
+    /// Refuses `--no-embed` for an index that has a model, which would get the texts all the same. Errors: also those of the server.
+    pub(super) async fn check_model(&self, client: &Client) -> Result<()> {
+        if !self.forbids_model {
+            return Ok(());
+        }
+        let schema = if_found(client.namespace(&self.name).schema().await)?.unwrap_or_default();
+        let mut attributes = schema.as_object().into_iter().flatten();
+        if attributes.all(|(_, attribute)| attribute["embed"].is_null()) {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "--no-embed: the index `{}` already embeds its texts with a model: choose a new index with --namespace, or leave the flag out",
+            self.name
+        )))
     }
 
     pub(super) fn tools<H>(&self, tools: H) -> FolderTools<H> {

@@ -33,6 +33,7 @@ mod namespaces;
 mod query;
 #[cfg(test)]
 mod reference;
+mod retention;
 mod serve;
 mod serve_args;
 mod startup;
@@ -110,6 +111,8 @@ enum Command {
     Maintain(maintain::MaintainArgs),
     /// Collect garbage: delete unreferenced objects and the data of deleted namespaces
     Gc(GcArgs),
+    /// Print or change how long the bucket keeps history and deleted namespaces
+    Retention(retention::RetentionArgs),
     /// Validate the settings, test that the object store is suitable, and remove files left by crashes
     Doctor(DoctorArgs),
     /// Exit with status 0 if the server that the settings describe is ready
@@ -268,6 +271,7 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
             .settings
             .load(&[])
             .and_then(|settings| gc::gc(&settings, args.namespace.as_deref(), args.dry_run)),
+        Command::Retention(args) => retention::retention(args),
         Command::Maintain(args) => maintain::maintain(args),
         Command::Doctor(args) => args
             .settings

@@ -64,7 +64,9 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     let (background_tasks, resuming_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
     // The first request waits for what is left of this.
     background_tasks.spawn(async move { resuming_tenancy.resume().await });
-    store_check.await?;
+    future::join(store_check, node.promise_retention())
+        .await
+        .0?;
     tenancy.join().await;
     if let Some(demo) = demo {
         demo.load(node.engine()).await?;
@@ -180,7 +182,10 @@ async fn join_fleet(
     node: &Node,
     http_socket: Option<&Socket>,
 ) -> Result<Arc<Identity>> {
-    let identity = Arc::new(Identity::new(&*node.world().entropy)?);
+    let identity = Arc::new(Identity::new(
+        &*node.world().entropy,
+        Arc::clone(&node.world().clock),
+    )?);
     if settings.fleet.enabled {
         let record = peers::own_record(
             &settings.fleet,

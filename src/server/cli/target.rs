@@ -17,8 +17,8 @@ use crate::types::limits::REQUEST_BODY_BYTES_MAX;
 /// Address of a server.
 #[derive(Debug, Clone, Args)]
 pub(super) struct ServerArgs {
-    /// Address of the server [default: http://127.0.0.1:3000]
-    #[arg(long, value_name = "URL", env = "ELACSYM_URL")]
+    /// Address of the server [default: the variable ELACSYM_URL, or else http://127.0.0.1:3000]
+    #[arg(long, value_name = "URL")]
     url: Option<String>,
     /// PEM file of a certificate authority to trust for https://, in addition to the system's authorities
     #[arg(long, value_name = "PATH")]
@@ -66,9 +66,18 @@ impl ServerArgs {
         })
     }
 
+    /// The URL of the flag, or else of the environment. They are kept apart, since only the flag may send a folder to a server.
+    fn named_url(&self) -> Option<String> {
+        self.url.clone().or_else(|| {
+            let (_, url) = config::load::environment().find(|(name, _)| name == "ELACSYM_URL")?;
+            Some(url.to_string_lossy().into_owned())
+        })
+    }
+
     /// The URL with a scheme and no trailing slash.
     pub(super) fn url(&self) -> String {
-        let url = self.url.as_deref().unwrap_or("http://127.0.0.1:3000");
+        let url = self.named_url();
+        let url = url.as_deref().unwrap_or("http://127.0.0.1:3000");
         let scheme = if url.contains("://") { "" } else { "http://" };
         format!("{scheme}{}", url.trim_end_matches('/'))
     }
@@ -106,7 +115,7 @@ pub(super) struct TargetArgs {
 }
 
 impl TargetArgs {
-    /// Makes a directory the target, unless a server or a store was named.
+    /// Makes a directory the target, unless the command line names a server or a store.
     #[cfg(feature = "mcp")]
     pub(super) fn default_to(&mut self, directory: impl FnOnce() -> Result<String>) -> Result<()> {
         let names_store =
@@ -173,7 +182,7 @@ async fn open_bucket(target: &TargetArgs) -> Result<Option<EmbeddedService>> {
     let Some(mut settings) = target.bucket_settings()? else {
         return Ok(None);
     };
-    if target.server.url.is_some() && target.settings.storage_url.is_none() {
+    if target.server.named_url().is_some() && target.settings.storage_url.is_none() {
         eprintln!(
             "elacsym: note: with --config or --set, the command opens the store `{}` itself, and does not call the server at {}",
             settings.storage.url,

@@ -14,7 +14,8 @@ use super::AppState;
 use super::error::Reply;
 use super::extract::StartTime;
 use super::operations::{WAIT_MS_MAX, respond};
-use crate::engine::FlushOutcome;
+use crate::engine::{CompactionOptions, FlushOutcome};
+use crate::error::Error;
 
 /// The most segments that one request rewrites.
 const REWRITTEN_SEGMENTS_MAX: usize = 100;
@@ -39,13 +40,19 @@ pub(super) async fn flush(
 
 /// `POST /v1/namespaces/{ns}/compact`: starts a compaction, or a rewrite for Iceberg readers, and waits up to `wait_ms` for it.
 pub(super) async fn compact(tenant: Tenant, parameters: Parameters) -> Reply {
-    let if_needed = parameters
-        .only(&["if_needed", "rewrite", "wait_ms"])?
-        .flag("if_needed")?;
+    parameters.only(&["if_needed", "purge_soft_deleted", "rewrite", "wait_ms"])?;
+    let options = CompactionOptions {
+        if_needed: parameters.flag("if_needed")?,
+        purge_soft_deleted: parameters.flag("purge_soft_deleted")?,
+    };
     let wait_ms = parameters.number("wait_ms", 0..=WAIT_MS_MAX)?;
     let operation = match parameters.number("rewrite", 1..=REWRITTEN_SEGMENTS_MAX)? {
+        Some(_) if options.purge_soft_deleted => {
+            let message = "expected `rewrite` or `purge_soft_deleted`, found both";
+            return Err(Error::invalid(message).into());
+        }
         Some(max_segments) => tenant.begin_rewrite(max_segments).await?,
-        None => tenant.begin_compaction(if_needed).await?,
+        None => tenant.begin_compaction(options).await?,
     };
     respond(&tenant, &operation, wait_ms.unwrap_or(WAIT_MS_MAX)).await
 }

@@ -35,6 +35,9 @@ pub(super) async fn ready(State(state): State<AppState>) -> Response {
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Health"))]
 pub(super) struct HealthReply<'a> {
+    /// The reason why the access log cannot be read; absent if it can. No namespace can be created meanwhile.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access_log_error: Option<String>,
     /// Number of failed anchor checks of the write-ahead log.
     anchor_failures: u64,
     cache: CacheHealth,
@@ -112,7 +115,7 @@ struct StoreHealth<'a> {
     error: Option<&'a str>,
     /// Whether the store responds.
     ok: bool,
-    /// The URL of the store.
+    /// The URL of the store; empty if keys are required and the request has no valid one.
     url: &'a str,
     /// The error, if the store rejects writes.
     write_error: Option<&'a str>,
@@ -140,18 +143,21 @@ struct UnreadableNamespace<'a> {
     object: &'a str,
 }
 
-/// Diagnostics; 503 if the store is failing or rejects writes. Also reports `degraded` if a namespace is unreadable,
+/// Diagnostics; 503 if the store is failing or rejects writes. Also reports `degraded` if a namespace or the access log is unreadable,
 /// or a local model cannot be loaded.
 pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) -> Response {
     let NodeHealth {
         details: health,
         has_unreadable_namespaces,
+        access_log_error,
     } = state.health(bearer(&headers)).await;
     let models: Vec<ModelHealth> = health.models.iter().map(ModelHealth::new).collect();
     let has_failed_model = models.iter().any(|model| model.error.is_some());
     let (status, summary) = match (health.store_ok, &health.store_write_error) {
         // Other namespaces are still served, and a restart would not help.
-        (true, None) if has_unreadable_namespaces || has_failed_model => {
+        (true, None)
+            if has_unreadable_namespaces || has_failed_model || access_log_error.is_some() =>
+        {
             (StatusCode::OK, "degraded")
         }
         (true, None) => (StatusCode::OK, "OK"),
@@ -163,6 +169,7 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
         object,
     });
     let body = HealthReply {
+        access_log_error,
         anchor_failures: health.anchor_failures,
         cache: CacheHealth {
             block_bytes: health.cache_block_bytes,

@@ -207,7 +207,8 @@ fn table() -> Table {
             .reply::<FlushReply>(200)
         }
         POST COMPACT, InPath(Write), maintenance::compact, "compact", "Merges segments and reclaims deleted rows (extension)." {
-            .query("wait_ms", &range(0, 30_000)).query("if_needed", &flag()).query("rewrite", &range(1, 100))
+            .query("wait_ms", &range(0, 30_000)).query("if_needed", &flag()).query("purge_soft_deleted", &flag())
+            .query("rewrite", &range(1, 100))
             .reply::<CompactionReply>(200)
             .reply::<OperationHandle>(202)
         }

@@ -172,6 +172,11 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
     if has_examples {
         body["rank_by"] = nearest_to_rows(&schema, &arguments.similar_to)?;
     }
+    let mut vectors = vector_names(&schema);
+    for name in &arguments.other_namespaces {
+        let other_schema = admit(&caller, name).await?.describe().await?.schema;
+        vectors.extend(vector_names(&other_schema));
+    }
     if !arguments.other_namespaces.is_empty() {
         body["namespaces"] = arguments.other_namespaces.into();
     }
@@ -204,7 +209,7 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
         body["compute_attributes"] =
             json!({HIGHLIGHTS: ["Highlight", text, {"fragment_limit": HIGHLIGHTS_MAX}]});
     }
-    select_attributes(&mut body, &schema, attributes)?;
+    select_attributes(&mut body, vectors, attributes)?;
     let present = move |mut response: Json| {
         let mut documents = take_documents(&mut response);
         documents
@@ -316,7 +321,7 @@ pub(super) async fn get_documents(caller: Caller, arguments: GetDocuments) -> Re
         .map(|id| id.to_json(schema.id_kind))
         .collect();
     let mut body = json!({"filters": ["id", "In", ids], "limit": limit});
-    select_attributes(&mut body, &schema, arguments.attributes)?;
+    select_attributes(&mut body, vector_names(&schema), arguments.attributes)?;
     let text_offset = arguments.text_offset;
     let present = move |mut response: Json| {
         let mut documents = take_documents(&mut response);
@@ -430,14 +435,10 @@ fn check_count(subject: &str, count: usize, max: usize) -> Result<usize> {
 }
 
 /// Makes a query return the attributes in `names`, or else all, but never vectors.
-fn select_attributes(body: &mut Json, schema: &NamespaceSchema, names: Vec<String>) -> Result<()> {
-    let vectors = schema.attributes.iter().filter(|(_, attribute)| {
-        attribute.kind.is_vector() || attribute.kind.is_sparse() || attribute.multi_vector.is_some()
-    });
-    let mut vectors = vectors.map(|(name, _)| name);
+fn select_attributes(body: &mut Json, vectors: Vec<String>, names: Vec<String>) -> Result<()> {
     if names.is_empty() {
-        body["exclude_attributes"] = vectors.map(String::as_str).collect();
-    } else if let Some(name) = vectors.find(|name| names.contains(name)) {
+        body["exclude_attributes"] = vectors.into();
+    } else if let Some(name) = vectors.iter().find(|name| names.contains(name)) {
         return Err(Error::invalid(format!(
             "`attributes`: `{name}` is a vector, which no tool returns"
         )));
@@ -445,6 +446,13 @@ fn select_attributes(body: &mut Json, schema: &NamespaceSchema, names: Vec<Strin
         body["include_attributes"] = names.into();
     }
     Ok(())
+}
+
+fn vector_names(schema: &NamespaceSchema) -> Vec<String> {
+    let vectors = schema.attributes.iter().filter(|(_, attribute)| {
+        attribute.kind.is_vector() || attribute.kind.is_sparse() || attribute.multi_vector.is_some()
+    });
+    vectors.map(|(name, _)| name.clone()).collect()
 }
 
 /// Runs a query, and returns what `present` makes of its response, on the compute pool if that is large.

@@ -98,9 +98,10 @@ fn defaults(environment: &[(OsString, OsString)]) -> Settings {
         environment: variables.collect(),
         ..Settings::default()
     };
+    // Kubernetes evicts a pod that fills its node's disk, and on Cloud Run every file takes memory.
     if !environment
         .iter()
-        .any(|(name, _)| name == "KUBERNETES_SERVICE_HOST")
+        .any(|(name, _)| name == "KUBERNETES_SERVICE_HOST" || name == "K_SERVICE")
     {
         settings.cache.disk_pool =
             models::cache_folder(environment).map(|cache| cache.join("blocks"));

@@ -1,5 +1,4 @@
-//! The allocator: the count of each thread's allocations, the early return of freed memory, and huge pages for long-lived indexes.
-//! Also the size of the memory.
+//! The allocator: the count of each thread's allocations, and the early return of freed memory. Also the size of the memory.
 #![allow(unsafe_code)]
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -153,34 +152,14 @@ pub fn is_from_mimalloc(block: *mut u8) -> bool {
     unsafe { libmimalloc_sys::mi_any_heap_contains(address) }
 }
 
-/// Moves a randomly accessed array into transparent huge pages to avoid most TLB misses. Best effort; as slow as a copy.
-#[cfg(target_os = "linux")]
-pub fn use_huge_pages(array: &[u8]) {
-    const HUGE_PAGE: usize = 2 << 20;
-    /// Requires Linux 6.1. Older kernels collapse pages in the background.
-    const MADV_COLLAPSE: libc::c_int = 25;
-    // A collapse would override the administrator's choice.
-    let are_huge_pages_enabled = || {
-        std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled")
-            .is_ok_and(|mode| !mode.contains("[never]"))
-    };
-    if array.len() < HUGE_PAGE || !are_huge_pages_enabled() {
-        return;
-    }
-    let offset = array.as_ptr().addr() % HUGE_PAGE;
-    let start = array.as_ptr().wrapping_sub(offset).cast_mut().cast();
-    let length = (offset + array.len()).next_multiple_of(HUGE_PAGE);
-    // SAFETY: neither advice changes the contents or the protection of any page.
+/// Lets the process use transparent huge pages again. mimalloc turns them off for the whole process, which suits only our own.
+pub fn restore_huge_pages() {
+    #[cfg(target_os = "linux")]
+    // SAFETY: clears a flag of the process, and takes no pointer.
     unsafe {
-        if libc::madvise(start, length, MADV_COLLAPSE) != 0 {
-            libc::madvise(start, length, libc::MADV_HUGEPAGE);
-        }
+        libc::prctl(libc::PR_SET_THP_DISABLE, 0_u64, 0_u64, 0_u64, 0_u64);
     }
 }
-
-/// Does nothing: only Linux has transparent huge pages.
-#[cfg(not(target_os = "linux"))]
-pub fn use_huge_pages(_array: &[u8]) {}
 
 /// The size of a page in bytes, on Linux.
 pub(super) fn page_bytes() -> Option<u64> {
@@ -203,15 +182,4 @@ pub(super) fn physical_bytes() -> Option<u64> {
     }
     #[cfg(not(any(target_os = "linux", target_os = "macos", target_os = "freebsd")))]
     None
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn huge_pages_leave_an_array_and_its_neighbours_unchanged() {
-        let bytes = || (0..5 << 20).map(|index| (index % 251) as u8);
-        let array: Vec<u8> = bytes().collect();
-        super::use_huge_pages(&array[1_001..3 << 20]);
-        assert!(array.into_iter().eq(bytes()));
-    }
 }

@@ -21,7 +21,13 @@ pub fn memory_bytes() -> u64 {
 
 /// Resolves the budgets of this process.
 pub fn budgets(settings: &Settings) -> Budgets {
-    Budgets::new(settings, memory_bytes())
+    // Lambda shows a function the whole machine, and no control group.
+    let lambda_mib = settings.environment.get("AWS_LAMBDA_FUNCTION_MEMORY_SIZE");
+    let lambda_bytes = lambda_mib.and_then(|mib| mib.parse::<u64>().ok()?.checked_mul(1 << 20));
+    Budgets::new(
+        settings,
+        memory_bytes().min(lambda_bytes.unwrap_or(u64::MAX)),
+    )
 }
 
 /// The resident memory of this process, if the system reports it as Linux does.
@@ -39,6 +45,8 @@ fn detect(root: &Path, physical: Option<u64>) -> (u64, &'static str) {
     // Versions 2 and 1. A limit binds all groups below it, and a container may see its own group as the root.
     let hierarchies = [
         ("", "sys/fs/cgroup", "memory.max"),
+        ("", "sys/fs/cgroup", "memory.high"),
+        ("memory", "sys/fs/cgroup/memory", "memory.stat"),
         ("memory", "sys/fs/cgroup/memory", "memory.limit_in_bytes"),
     ];
     let files = hierarchies
@@ -49,13 +57,20 @@ fn detect(root: &Path, physical: Option<u64>) -> (u64, &'static str) {
                 .ancestors()
                 .map(move |group| Path::new(mount).join(group).join(file))
         });
-    let limits = files.filter_map(|file| read_file(&file)?.trim().parse().ok());
+    let limits = files.filter_map(|file| parse_limit(&read_file(&file)?));
     let limits = limits.map(|bytes| (bytes, "cgroup"));
     let machine_memory = machine_memory.or(physical).map(|bytes| (bytes, "machine"));
     limits
         .chain(machine_memory)
         .min()
         .unwrap_or((FALLBACK_BYTES, "assumed"))
+}
+
+/// Parses a file that has only a limit, or the statistics of version 1. Those also tell the limit of a parent that a container cannot see.
+fn parse_limit(text: &str) -> Option<u64> {
+    let mut lines = text.lines();
+    let inherited_limit = lines.find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited_limit.unwrap_or(text).trim().parse().ok()
 }
 
 /// The relative path of the group for a controller, from lines such as `4:cpu,memory:/a/b`.
@@ -101,6 +116,26 @@ mod tests {
         let older = "sys/fs/cgroup/memory/memory.limit_in_bytes";
         check(&[meminfo, (older, "9223372036854771712\n")], 2 << 20);
         check(&[meminfo, (older, "4096\n")], 4_096);
+    }
+
+    #[test]
+    fn limit_is_found_on_ecs_on_lambda_and_under_memory_high() {
+        let meminfo = ("proc/meminfo", "MemTotal: 2048 kB\n");
+        let statistics = "cache 7\nhierarchical_memory_limit 4096\nhierarchical_memsw_limit 1\n";
+        check(
+            &[meminfo, ("sys/fs/cgroup/memory/memory.stat", statistics)],
+            4_096,
+        );
+        let (high, max) = ("sys/fs/cgroup/memory.high", "sys/fs/cgroup/memory.max");
+        check(&[meminfo, (high, "4096\n"), (max, "8192\n")], 4_096);
+        check(&[meminfo, (high, "max\n"), (max, "8192\n")], 8_192);
+        let settings = Settings {
+            environment: [("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", "128")]
+                .into_iter()
+                .collect(),
+            ..Settings::default()
+        };
+        assert_eq!(budgets(&settings).limit_bytes, 128 << 20);
     }
 
     #[test]

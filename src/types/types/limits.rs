@@ -216,8 +216,10 @@ pub const VECTOR_INDEX_ROOT_PARTITIONS_MAX: usize = 32;
 pub const VECTOR_INDEX_QUIET_MS: u64 = 3_000;
 /// Retention period of historical states.
 pub const HISTORY_MS: u64 = 60 * 60 * 1_000;
-/// Maximum number of manifests retained for history: the state lists each one.
+/// Maximum number of manifests retained for history, since the state lists each one. More are thinned out.
 pub const HISTORY_MANIFESTS_MAX: usize = 256;
+/// The difference between the store's clock and a node's from which one of them counts as wrong, milliseconds.
+pub const CLOCK_SKEW_MS_MAX: u64 = 10 * 60 * 1_000;
 /// Snapshots per namespace: every manifest lists them.
 pub const SNAPSHOTS_MAX: usize = 1_000;
 /// Delay between replacing an object and garbage collection, and between collections; each costs two LISTs.

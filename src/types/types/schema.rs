@@ -258,6 +258,14 @@ impl NamespaceSchema {
             .filter_map(|(name, attribute)| Some((name.as_str(), attribute.embedding.as_ref()?)))
     }
 
+    /// The least memory of a row once it has a column for every attribute, bytes.
+    pub fn row_width(&self) -> u64 {
+        let attributes = self.attributes.values();
+        attributes
+            .map(|attribute| attribute.kind.column_width())
+            .sum()
+    }
+
     /// Whether a model fills any attribute.
     pub fn has_embeddings(&self) -> bool {
         self.embeddings().next().is_some()

@@ -114,6 +114,19 @@ pub enum AttributeType {
 }
 
 impl AttributeType {
+    /// The bytes that a row takes in a column of this type even if it has no value: those of a value, or of its offset.
+    pub fn column_width(self) -> u64 {
+        match self {
+            Self::Vector { dims, element } => u64::from(dims) * element.bytes() as u64,
+            Self::Scalar(ScalarType::Bool) => 0,
+            Self::Scalar(ScalarType::Uuid) => 16,
+            Self::Scalar(
+                ScalarType::Int | ScalarType::Uint | ScalarType::Float | ScalarType::Datetime,
+            ) => 8,
+            _ => 4,
+        }
+    }
+
     /// Parses the API's spelling; `None` for anything this version does not know.
     pub fn parse(text: &str) -> Option<Self> {
         let scalar = |name: &str| ScalarType::ALL.into_iter().find(|kind| kind.name() == name);

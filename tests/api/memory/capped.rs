@@ -102,6 +102,13 @@ impl Server {
         serde_json::from_str(&text).expect("JSON")
     }
 
+    /// Starts long work, which may go on after the response.
+    pub(super) fn ok_or_accepted(&self, path: &str) -> Value {
+        let (status, text) = answer(&mut self.open(path, "", 0, b""));
+        assert!(matches!(status, 200 | 202), "{path}: {text}");
+        serde_json::from_str(&text).expect("JSON")
+    }
+
     /// Creates a tenant on the free tier, and returns the header with its key.
     pub(super) fn tenant(&self, name: &str, role: &str) -> String {
         self.ok(

@@ -413,7 +413,10 @@ async fn document_purged_before_a_backfill_refuses_no_undo_however_often_that_is
     let until = rig.write(json!({"patch_rows": [patch(1), patch(2)]})).await;
     rig.post("documents/1/soft-delete").await;
     rig.clock.advance_ms(1_000);
-    assert_includes(&rig.post("compact").await, json!({"purged_count": 1}));
+    assert_includes(
+        &rig.post("compact?purge_soft_deleted=true").await,
+        json!({"purged_count": 1}),
+    );
     embed(&rig, "t", "embed_text", MODEL).await;
     let undo = json!({"since": {"seq": since["seq"]}, "until": {"seq": until["seq"]}});
     for _ in 0..3 {

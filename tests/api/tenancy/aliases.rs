@@ -427,8 +427,16 @@ async fn idempotency_keys_and_positions_stay_with_the_namespace_when_an_alias_is
     server.point(OPERATOR, "b").await.ok();
     let mut session_read = all_rows();
     session_read["consistency"] = json!({"level": "session", "min_seq": seq});
+    // Through an alias, a position may be that of the earlier namespace.
+    assert_eq!(
+        ids(&server
+            .ask(OPERATOR, "live", session_read.clone())
+            .await
+            .ok()),
+        [1]
+    );
     server
-        .ask(OPERATOR, "live", session_read)
+        .ask(OPERATOR, "b", session_read)
         .await
         .refused(400, "min_seq");
     write_once().await;

@@ -66,8 +66,7 @@ fn reads() -> Vec<(&'static str, &'static str, Value)> {
 }
 
 async fn key_that_hides(server: &Server, name: &str, path: &str) -> String {
-    let spec =
-        json!({"name": name, "role": "read", "namespaces": "t", "hidden_attributes": [path]});
+    let spec = json!({"name": name, "role": "read", "namespaces": "t", "hidden_attributes": [path], "allow_unknown_attributes": true});
     server.key(spec).await
 }
 

@@ -318,6 +318,7 @@ async fn damage_to_the_access_log_never_revives_a_revoked_key() {
         ),
     ] {
         let mut server = Server::new().await;
+        server.write(upsert([1])).await.ok();
         let (kept, revoked) = (
             server.scoped("kept", "read", &["t"]).await,
             server.scoped("revoked", "read", &["t"]).await,
@@ -338,7 +339,21 @@ async fn damage_to_the_access_log_never_revives_a_revoked_key() {
             server.rig.store.delete(object).await.expect("deleted");
         }
         let restarted = server.another().await;
-        restarted.write(upsert([1])).await.ok();
+        restarted.write(upsert([2])).await.ok();
+        // The new name may be that of an alias.
+        let creation = restarted
+            .call(OPERATOR, "POST", "/v2/namespaces/new", upsert([1]))
+            .await;
+        assert_eq!(creation.status, if is_readable { 200 } else { 503 });
+        let health = restarted
+            .call(OPERATOR, "GET", "/health", Value::Null)
+            .await
+            .ok();
+        assert_eq!(
+            health["access_log_error"].is_null(),
+            is_readable,
+            "{health}"
+        );
         let statuses = [
             restarted.query(&kept, all_rows()).await.status,
             restarted.query(&revoked, all_rows()).await.status,

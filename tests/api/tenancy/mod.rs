@@ -123,6 +123,7 @@ fn slow_rig() -> Rig {
     let inner = Arc::new(ObjectBucket::memory());
     Rig::on(
         Arc::new(SlowBucket {
+            clock: crate::rig::starting_clock(),
             inner,
             read_ms: 1,
             write_ms: 1,

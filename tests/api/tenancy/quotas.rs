@@ -184,7 +184,11 @@ async fn namespace_at_its_quota_accepts_writes_that_do_not_grow_it() {
             .await
             .refused(429, "3 / 3 vectors");
         server
-            .admin("POST", "/v1/namespaces/t/compact", Value::Null)
+            .admin(
+                "POST",
+                "/v1/namespaces/t/compact?purge_soft_deleted=true",
+                Value::Null,
+            )
             .await;
         server.write(upsert([7])).await.ok();
     }

@@ -187,12 +187,13 @@ async fn scope_map_turns_an_issuers_roles_into_scopes() {
     let server = Server::with(|settings| {
         issuer.configure(settings);
         settings.jwt.scope_claim = "realm.roles".into();
-        settings.jwt.scope_map = vec!["member=write:{org.id}*".into(), "*=read:public".into()];
+        settings.jwt.scope_map = vec!["member=write:{org.id}.*".into(), "*=read:public".into()];
     })
     .await;
     for (roles, org, namespace, status) in [
         (json!(["member"]), json!("acme"), "acme.docs", 200),
-        (json!("guest member"), json!(7), "7", 200),
+        (json!("guest member"), json!(7), "7.docs", 200),
+        (json!(["member"]), json!("acme"), "acmecorp", 403),
         (json!(["member"]), json!("acme"), "other", 403),
         (json!(["member"]), json!("acme"), "public", 403),
         (json!(["guest", "write:*"]), json!("acme"), "acme", 403),

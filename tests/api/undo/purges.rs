@@ -26,7 +26,10 @@ async fn one() -> (Rig, Editors) {
 async fn wait(rig: &Rig, purges: bool) -> Value {
     rig.clock.advance_ms(1_000);
     if purges {
-        assert_includes(&rig.post("compact").await, json!({"purged_count": 1}));
+        assert_includes(
+            &rig.post("compact?purge_soft_deleted=true").await,
+            json!({"purged_count": 1}),
+        );
     }
     rig.write(json!({"deletes": [9]})).await["seq"].take()
 }

@@ -481,12 +481,19 @@ fn of_documents(mut answer: Value) -> Value {
     answer
 }
 
-/// Removes what responses have gained since an answer was recorded: the fingerprint in a schema's `embed`.
+/// Removes what responses have gained since an answer was recorded: the fingerprint in a schema's `embed`, and a backup's `namespace_id`.
 fn remove_later_fields(found: &mut Value, recorded: &Value) {
     for (name, field) in found.as_object_mut().into_iter().flatten() {
         match field {
             Value::Object(embed) if name == "embed" && recorded[name]["fingerprint"].is_null() => {
                 embed.remove("fingerprint");
+            }
+            Value::Array(backups)
+                if name == "backups" && recorded[name][0]["namespace_id"].is_null() =>
+            {
+                for backup in backups.iter_mut().filter_map(Value::as_object_mut) {
+                    backup.remove("namespace_id");
+                }
             }
             _ => remove_later_fields(field, &recorded[name]),
         }

@@ -367,10 +367,10 @@ impl Draw<'_> {
     }
 
     fn maintenance(&mut self) {
-        use Action::{Collect, Compact, Expire, Flush};
+        use Action::{Collect, Compact, CompactOnly, Expire, Flush};
         let actions = self.random.pick(&[
             vec![Compact],
-            vec![Compact, Collect],
+            vec![CompactOnly, Collect],
             vec![Expire],
             vec![Flush],
         ]);

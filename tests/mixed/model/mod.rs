@@ -214,7 +214,7 @@ impl Model {
             }
             Action::Compact => own.contents.allow_purge(),
             Action::Collect => own.doubt_loads(),
-            Action::Flush | Action::Expire => {}
+            Action::Flush | Action::Expire | Action::CompactOnly => {}
             Action::Branch { target } => {
                 model = model.with(target, created(&own.contents).branched_from(&own, false));
             }

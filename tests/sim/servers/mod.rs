@@ -1,5 +1,7 @@
 //! Scenarios of several connected servers, in virtual time.
 
+mod days;
+mod links;
 mod loads;
 mod trees;
 mod warmup;
@@ -38,22 +40,39 @@ struct Servers {
 }
 
 impl Servers {
-    /// Starts servers on a store without faults, and creates a namespace.
-    async fn start(seed: u64, roles: &[ServerRole]) -> Self {
+    fn none(seed: u64) -> Self {
         let world = Arc::new(World::new(seed, false));
         let (store, network) = (
             Arc::new(Store::new(StoreKind::Http, StoreDefect::None)),
             Network::new(&world, 80),
         );
-        let mut servers = Self {
+        Self {
             world,
             store,
             network,
             nodes: Vec::new(),
             n_started: 0,
-        };
+        }
+    }
+
+    /// Starts servers on a store without faults, and creates a namespace.
+    async fn start(seed: u64, roles: &[ServerRole]) -> Self {
+        let mut servers = Self::none(seed);
         for role in roles {
             servers.add(*role).await;
+        }
+        insert(&servers.nodes[0], 0).await;
+        servers
+    }
+
+    /// Starts servers with the default settings, on a store that takes 50 ms.
+    async fn with_defaults(seed: u64, n_servers: usize) -> Self {
+        let mut servers = Self::none(seed);
+        servers.world.links.lock().latency_ms = Some(50);
+        for _ in 0..n_servers {
+            servers
+                .add_with(All, |options| *options = EngineOptions::default())
+                .await;
         }
         insert(&servers.nodes[0], 0).await;
         servers

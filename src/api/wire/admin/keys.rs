@@ -30,6 +30,8 @@ object! {
         filter: Option<&'a Value>,
         /// Attributes that the key never sees. Needs the role `read`.
         hidden_attributes: Option<Names>,
+        /// Whether to accept entries of `hidden_attributes` that none of the key's namespaces has yet.
+        allow_unknown_attributes: Option<bool>,
         /// The lifetime. Defaults to no expiry.
         ttl_seconds: Option<Ttl>,
         /// The quotas of the key. Defaults to those of `quota.default_tier`.
@@ -108,6 +110,7 @@ pub fn parse_key(body: &[u8], meter: &Meter) -> Result<(KeySpec, NamespaceLimit)
             .hidden_attributes
             .map(|names| names.0)
             .unwrap_or_default(),
+        allows_unknown_attributes: key.allow_unknown_attributes.unwrap_or(false),
         ttl_seconds: key.ttl_seconds.map(|ttl| ttl.0),
     };
     Ok((spec, limit.unwrap_or_default()))

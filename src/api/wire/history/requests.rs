@@ -199,6 +199,9 @@ pub struct CheckpointView {
     /// The size of a backup's files, including those shared with other backups.
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<u64>,
+    /// The id of the namespace that a backup was made of. A namespace that is created again under its name gets another id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace_id: Option<String>,
 }
 
 impl From<(String, Snapshot)> for CheckpointView {
@@ -209,6 +212,7 @@ impl From<(String, Snapshot)> for CheckpointView {
             created_at: snapshot.created_at.to_rfc3339(),
             rows: snapshot.rows,
             bytes: None,
+            namespace_id: None,
         }
     }
 }
@@ -221,6 +225,7 @@ impl From<(String, Backup)> for CheckpointView {
             created_at: backup.created_at.to_rfc3339(),
             rows: backup.rows,
             bytes: Some(backup.bytes),
+            namespace_id: Some(backup.namespace.to_string()),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{Run, WorkKind};
 use crate::boxed;
 use crate::error::{Error, Result};
+use crate::format::retention::RetentionPeriod;
 use crate::history::backup::Backups;
 use crate::lsm::erasure_rules::{Deadline, DueErasure};
 use crate::lsm::state::Lifecycle;
@@ -144,6 +145,10 @@ fn is_overdue(namespace: &Namespace, deadline: Deadline) -> bool {
     let last_round = state.erasure.and_then(|erasure| erasure.round);
     let clean_at = last_round.map_or(state.created_at, |round| round.began_at);
     state.life == Lifecycle::Live
-        && deadline.due(state, now, shared.options.history_ms) != DueErasure::Nothing
+        && deadline.due(
+            state,
+            now,
+            shared.known_retention_ms(RetentionPeriod::History),
+        ) != DueErasure::Nothing
         && now.0.saturating_sub_unsigned(deadline.total_ms) >= clean_at.0
 }

@@ -26,7 +26,7 @@ use crate::namespace::inherit_creation_guard;
 use crate::telemetry::Span;
 use crate::types::lock::Mutex;
 use crate::types::{NamespaceName, Timestamp};
-use crate::write::expiry;
+use crate::write::expiry::{self, CompactionOptions};
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
 const TRACKED_OPERATIONS_MAX: usize = 256;
@@ -184,13 +184,13 @@ impl Operations {
     pub async fn begin_compaction(
         &self,
         name: &NamespaceName,
-        if_needed: bool,
+        options: CompactionOptions,
     ) -> Result<Arc<Operation>> {
         let namespace = self.catalog.open_live(name).await?;
         let work = async move {
             namespace
                 .shared
-                .inspect_damage(expiry::purge_and_compact(&namespace, if_needed).await)
+                .inspect_damage(expiry::purge_and_compact(&namespace, options).await)
         };
         self.spawn_operation(name, true, work.map_ok(Report::Compaction).boxed())
     }

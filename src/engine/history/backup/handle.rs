@@ -8,10 +8,12 @@ use crate::boxed;
 use crate::catalog::Catalog;
 use crate::error::{Code, Error, Result};
 use crate::format::backup::Backup;
+use crate::format::path;
 use crate::history::{self, Access, CopyReport, Source};
 use crate::maintain;
 use crate::namespace::{HistoryBudget, Namespace, NodeState};
 use crate::runtime::periodic;
+use crate::store::probe;
 use crate::telemetry::metrics::BackupOperation;
 use crate::types::id::validate_name;
 use crate::types::{NamespaceName, Timestamp};
@@ -127,6 +129,21 @@ impl Backups {
             history_room,
             exempt_manifests,
         })
+    }
+
+    /// Checks that the default destination accepts writes. Errors: `InvalidRequest`, `Unavailable`.
+    #[boxed]
+    pub async fn check_destination(&self) -> Result<()> {
+        let shared = &self.shared;
+        let check = async {
+            let url = shared.options.backup.url.as_deref();
+            let bucket = history::open_bucket(shared, url, Access::Write).await?;
+            let key = path::probe(shared.entropy.next_u128());
+            Ok(probe(&*bucket, &key, 1).await?)
+        };
+        check
+            .await
+            .map_err(|error: Error| error.within("`backup.url`"))
     }
 
     /// Lists the readable backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`.
@@ -343,12 +360,11 @@ impl Backups {
     async fn back_up_if_changed(&self, name: &NamespaceName, backup: &str) -> Result<()> {
         let inspection = async {
             let mut scheduled_backups = self.list_readable(name, None).await?;
-            scheduled_backups.retain(|(name, _)| name.starts_with(SCHEDULED_NAME_PREFIX));
-            let namespace = self
-                .catalog
-                .peek(name)
-                .await?
-                .ok_or_else(|| crate::namespace::not_found(name))?;
+            let namespace = self.catalog.peek_live(name).await?;
+            // Those of another namespace of this name may be all that is left of it.
+            scheduled_backups.retain(|(label, record)| {
+                label.starts_with(SCHEDULED_NAME_PREFIX) && record.namespace == namespace.id()
+            });
             let is_up_to_date = match scheduled_backups.last() {
                 None => false,
                 Some((last, _)) if last == backup => true,
@@ -365,11 +381,15 @@ impl Backups {
                 .history
                 .count_backup(BackupOperation::Create, Some(error))
         })?;
+        let mut n_backups = scheduled_backups.len();
         if !is_up_to_date {
-            self.back_up(name, backup, None, false, None).await?;
+            let report = self.back_up(name, backup, None, false, None).await?;
+            // The name may have got another namespace meanwhile.
+            let is_same_namespace =
+                |(_, record): &(String, Backup)| record.namespace == report.backup.namespace;
+            n_backups += usize::from(scheduled_backups.iter().all(is_same_namespace));
         }
-        let n_surplus = (scheduled_backups.len() + usize::from(!is_up_to_date))
-            .saturating_sub(self.shared.options.backup.keep.max(1));
+        let n_surplus = n_backups.saturating_sub(self.shared.options.backup.keep.max(1));
         for (surplus_backup, _) in scheduled_backups.iter().take(n_surplus) {
             self.delete(name, surplus_backup, None).await?;
         }

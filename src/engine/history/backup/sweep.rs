@@ -64,9 +64,7 @@ impl Repository {
             return Ok(());
         }
         let garbage = garbage.into_keys().collect();
-        delete_objects(&*self.bucket, garbage, REQUEST_CONCURRENCY)
-            .await
-            .map(drop)
+        delete_objects(&*self.bucket, garbage).await.map(drop)
     }
 
     /// Takes the files that manifests under a revoked key may list out of `garbage`.
@@ -110,7 +108,8 @@ impl Repository {
             Err(error) if error.is_key_refused() => return Ok(listing),
             Err(error) => return Err(error.into()),
         };
-        let now = now.unwrap_or_else(|| self.shared.clock.now());
+        let own_time = self.shared.clock.now();
+        let now = now.map_or(own_time, |store_time| store_time.min(own_time));
         let records = self.list().await?;
         // An unreadable record may name any manifest, and may still be repaired.
         if !records.unreadable.is_empty() {

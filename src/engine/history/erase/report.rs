@@ -100,6 +100,8 @@ pub enum Doubt {
     UnknownLineage,
     /// The bucket keeps deleted and overwritten objects.
     ObjectVersions,
+    /// The bucket keeps deleted objects by default, and no response tells whether it does.
+    SoftDeletion,
 }
 
 impl fmt::Display for Doubt {
@@ -135,6 +137,9 @@ impl fmt::Display for Doubt {
             }
             Self::ObjectVersions => {
                 "the bucket has versioning, and keeps deleted objects: delete its noncurrent versions"
+            }
+            Self::SoftDeletion => {
+                "a bucket on Google keeps deleted objects for seven days by default, which cannot be checked: set its soft delete duration to 0, or wait that long"
             }
         })
     }

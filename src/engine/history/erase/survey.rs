@@ -16,6 +16,7 @@ use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Checkpoint, Snapshot, State, vector_policy};
 use crate::namespace::{Namespace, NodeState, View};
+use crate::store::Provider;
 use crate::types::filter::Filter;
 use crate::types::{DocId, NamespaceId, NamespaceName, WalSeq};
 
@@ -133,9 +134,14 @@ impl<'a> Survey<'a> {
             for location in (self.family.locations.of_name(self.shared, name, markers)).await? {
                 let (backups, keeps_versions) = self.search_location(name, &location).await?;
                 findings.extend(backups);
-                if keeps_versions && versioned_urls.insert(location.url.clone()) {
+                let doubt = match Provider::from_url(&location.url) {
+                    _ if keeps_versions => Doubt::ObjectVersions,
+                    Some(Provider::Google) => Doubt::SoftDeletion,
+                    _ => continue,
+                };
+                if versioned_urls.insert(location.url.clone()) {
                     let holder = self.backup_holder(name, None, &location);
-                    let evidence = Evidence::doubtful(Doubt::ObjectVersions, false);
+                    let evidence = Evidence::doubtful(doubt, false);
                     findings.push(evidence.into_finding(holder, Handle::Fixed, Vec::new()));
                 }
             }

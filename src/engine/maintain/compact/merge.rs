@@ -43,7 +43,7 @@ pub(super) async fn run_claimed_compaction(
     let mut outputs: Vec<OutputSegment> = Vec::new();
     let read_bytes: u64 = inputs.iter().map(|input| input.segment.parquet.bytes).sum();
     let mut moved_bytes = 0;
-    let planned_outputs = plan_outputs(namespace, &inputs).await?;
+    let planned_outputs = plan_outputs(namespace, &inputs, &view.state).await?;
     let read_bytes_per_output = read_bytes / (planned_outputs.len() as u64).max(1);
     let input_segments: Vec<Arc<Segment>> = inputs
         .iter()
@@ -127,9 +127,13 @@ fn ensure_active(namespace: &Namespace, claim: WalSeq) -> Result<()> {
 }
 
 /// Reads all ids and assigns rows to outputs.
-async fn plan_outputs(namespace: &Namespace, inputs: &[InputSegment]) -> Result<Vec<MergePart>> {
+async fn plan_outputs(
+    namespace: &Namespace,
+    inputs: &[InputSegment],
+    state: &State,
+) -> Result<Vec<MergePart>> {
     let shared = &namespace.shared;
-    let policy = shared.options.compaction.policy;
+    let policy = namespace.compaction_policy(state);
     let mut sources = Vec::with_capacity(inputs.len());
     let (mut rows, mut bytes) = (0_u64, 0_u64);
     for input in inputs {
@@ -174,7 +178,8 @@ async fn build_output(
     let attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     let taken_rows = output_plan.taken(inputs.len());
     let taken_bytes = |(input, rows): (&InputSegment, &Vec<u32>)| {
-        input.segment.logical_bytes / input.segment.rows.max(1) * rows.len() as u64
+        let logical_bytes = input.segment.logical_bytes / input.segment.rows.max(1);
+        logical_bytes.max(schema.row_width()) * rows.len() as u64
     };
     let row_bytes: u64 = inputs.iter().zip(&taken_rows).map(taken_bytes).sum();
     let seal_memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * row_bytes);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use super::commit::{commit_in_lifecycle, commit_with};
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::retention::RetentionPeriod;
 use crate::lsm::erasure::ErasureStep;
 use crate::lsm::erasure_rules::{Deadline, DueErasure};
 use crate::lsm::shared_erasures::MarkLink;
@@ -78,7 +79,8 @@ impl ErasureProgress {
 /// Does what a deadline makes due in a namespace. Errors and cancel safety: as `run_round`.
 pub(crate) async fn meet_deadline(namespace: &Arc<Namespace>, deadline: Deadline) -> Result<()> {
     let shared = &namespace.shared;
-    let due = |state: &State| deadline.due(state, shared.clock.now(), shared.options.history_ms);
+    let history_ms = shared.retention_ms(RetentionPeriod::History).await?;
+    let due = |state: &State| deadline.due(state, shared.clock.now(), history_ms);
     let mut rewritten = ErasureWork::default();
     let state = Arc::clone(&namespace.live_view().await?.state);
     // Before a new round, which would hide a cut that a crash has left unfinished.

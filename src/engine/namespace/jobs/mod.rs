@@ -64,3 +64,11 @@ pub(crate) struct Collector {
     /// Whether there may be garbage that no pass has seen.
     pub(crate) is_requested: AtomicBool,
 }
+
+/// This node's deletion of a namespace's truncated slots.
+#[derive(Debug, Default)]
+pub(crate) struct LogCleaner {
+    pub(crate) job: BackgroundJob,
+    /// The block below which slots may be deleted.
+    pub(crate) floor: AtomicU64,
+}

@@ -11,6 +11,8 @@ mod quarantine;
 mod quotas;
 mod recall_floor;
 mod recall_sample;
+mod retention;
+mod store_clock;
 mod tokens;
 mod warm;
 mod warm_plan;
@@ -31,6 +33,8 @@ use self::memory_indexes::{MemoryIndexLayer, MemoryIndexes};
 use self::quarantine::{Quarantine, UnreadableNamespaces};
 use self::quotas::NodeQuotas;
 use self::recall_sample::RecallSample;
+use self::retention::RetentionRecord;
+use self::store_clock::StoreClock;
 use self::warm::WarmupPasses;
 use self::writable::WriteHealth;
 use super::dirty_notes::DirtyNotes;
@@ -40,7 +44,7 @@ use super::prefetch::Prefetch;
 use super::results::ResultCache;
 use crate::ThreadSafe;
 use crate::error::{Error, Result};
-use crate::format::{corrupt, path};
+use crate::format::corrupt;
 use crate::lsm::{Segment, State};
 use crate::models::{ModelContext, Models};
 use crate::peers::Fleet;
@@ -51,10 +55,10 @@ use crate::runtime::shutdown::Shutdown;
 use crate::runtime::tasks::Tasks;
 use crate::segment::{IndexStorage, SegmentReader, missing};
 use crate::store::cache::{BlockCache, CacheLimits, ClearStamp, Disk};
-use crate::store::{Bucket, GetOutcome, Provider, read_verified};
+use crate::store::{Bucket, Provider, read_verified};
 use crate::telemetry::Span;
 use crate::telemetry::metrics::Metrics;
-use crate::types::{Clock, Entropy, NamespaceId, NamespaceName, ObjectRef, Timestamp};
+use crate::types::{Clock, Entropy, NamespaceId, NamespaceName, ObjectRef};
 use crate::wal::Wal;
 
 pub use self::creation::{Creation, CreationGuard, with_creation_guard};
@@ -119,6 +123,8 @@ pub(crate) struct NodeState {
     cache_stamp: AsyncMutex<ClearStamp>,
     /// The monotonic millisecond after the one in which the last clearing began; 0 before the first.
     cleared_before_ms: AtomicU64,
+    retention: RetentionRecord,
+    store_clock: StoreClock,
     /// Triggered when the node drains. No background work starts after that.
     pub(crate) shutdown: Shutdown,
     pub(crate) query_state: QueryState,
@@ -240,6 +246,8 @@ impl NodeState {
             },
             cache_stamp: AsyncMutex::new(cache.disk_stamp()),
             cleared_before_ms: AtomicU64::new(0),
+            retention: RetentionRecord::default(),
+            store_clock: StoreClock::default(),
             cache: Arc::new(cache),
             keys,
             shutdown: Shutdown::new(),
@@ -360,21 +368,6 @@ impl NodeState {
             .await?
             .found()
             .ok_or_else(|| missing(&file.path))
-    }
-
-    /// The store's time, or this node's if the store has no clock, in which case they share a machine.
-    pub(crate) async fn store_time_or_own(&self) -> Result<Timestamp> {
-        let store_time = self.store_time().await?;
-        Ok(store_time.unwrap_or_else(|| self.clock.now()))
-    }
-
-    /// The store's own clock.
-    pub(crate) async fn store_time(&self) -> Result<Option<Timestamp>> {
-        let answer = self.bucket.get_range(path::STORE, 0..1).await?;
-        Ok(match answer {
-            GetOutcome::Found(found) => found.store_date,
-            GetOutcome::Missing { store_date } => store_date,
-        })
     }
 
     /// Runs `work` on a task that survives cancellation of the caller. Errors: those of `work`; `OutcomeUnknown` if it did

@@ -11,32 +11,28 @@ use crate::read::scan::filter::rows_if_sparse;
 use crate::read::source::{Part, Source};
 use crate::rows::RowSum;
 use crate::segment::SegmentBatch;
-use crate::types::AttrId;
+use crate::types::{AttrId, NamespaceSchema};
 
 /// Reads and checksums all documents of a view, hidden ones included. Errors: from the readers. Cancel safe.
 pub(crate) async fn row_sum(namespace: &Arc<Namespace>, view: &View) -> Result<RowSum> {
     let live_masks = namespace.live_rows(view).await?;
     let source = Source::new(view, Visibility::all_live(live_masks), &namespace.shared);
-    let attributes = view.schema.attributes.values();
-    let mut attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
-    attrs.sort_unstable();
-    let attrs: Arc<[AttrId]> = attrs.into();
-    let mut total = in_tail(&source, &attrs).await?;
+    let mut total = in_tail(&source, &view.schema).await?;
     for part in source.parts() {
         let segment = Arc::clone(part.reader.segment());
-        let sum = in_segment(&part, &attrs).await;
+        let sum = in_segment(&part, &view.schema).await;
         total.add(sum.map_err(|error| with_segment_context(error, &segment))?);
     }
     Ok(total)
 }
 
-async fn in_tail(source: &Source, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
-    let (scanned_source, attrs) = (source.clone(), Arc::clone(attrs));
+async fn in_tail(source: &Source, schema: &Arc<NamespaceSchema>) -> Result<RowSum> {
+    let (scanned_source, schema) = (source.clone(), Arc::clone(schema));
     let work = move || {
         let mut sum = RowSum::default();
         for chunk in scanned_source.tail.chunks.iter() {
             for row in matching_in_chunk(chunk, &scanned_source, None)?.iter() {
-                sum.add_row(chunk.rows(), &attrs, row);
+                sum.add_row(chunk.rows(), &schema, row);
             }
         }
         Ok::<_, Error>(sum)
@@ -44,8 +40,14 @@ async fn in_tail(source: &Source, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
     source.context.compute.run(work).await?
 }
 
-async fn in_segment(part: &Part, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
-    let (live_mask, summed_attrs) = (Arc::clone(&part.live_mask), Arc::clone(attrs));
+async fn in_segment(part: &Part, schema: &Arc<NamespaceSchema>) -> Result<RowSum> {
+    let mut attrs: Vec<AttrId> = schema
+        .attributes
+        .values()
+        .map(|attribute| attribute.id)
+        .collect();
+    attrs.sort_unstable();
+    let (live_mask, schema) = (Arc::clone(&part.live_mask), Arc::clone(schema));
     let sum_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
         let mut sum = RowSum::default();
         for batch_row in 0..batch.num_rows() {
@@ -53,7 +55,7 @@ async fn in_segment(part: &Part, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
                 .number(batch_row)
                 .is_some_and(|row| live_mask.contains(row as usize))
             {
-                sum.add_row(&batch, &summed_attrs, batch_row);
+                sum.add_row(&batch, &schema, batch_row);
             }
         }
         Ok(sum)
@@ -61,7 +63,7 @@ async fn in_segment(part: &Part, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
     let rows = rows_if_sparse(&part.live_mask);
     let batch_sums = part
         .reader
-        .columns(attrs, true, rows, &part.scan, sum_batch);
+        .columns(&attrs, true, rows, &part.scan, sum_batch);
     let mut sums = batch_sums.await?;
     let mut total = RowSum::default();
     while let Some(sum) = sums.try_next().await? {

@@ -174,12 +174,10 @@ pub(crate) async fn estimate(
         Repetition::SameSegments | Repetition::SameResult => StoreCost::default(),
     };
     let is_fresh = match request.consistency {
-        Consistency::Strong => false,
+        Consistency::Strong | Consistency::Session { .. } | Consistency::PostgresLsn(_) => false,
         Consistency::Eventual {
             max_staleness_seconds,
         } => namespace.staleness_ms() / 1_000 < max_staleness_seconds,
-        Consistency::Session { min_seq } => min_seq <= view.seq,
-        Consistency::PostgresLsn(lsn) => lsn.check_applied(&view.state.positions).is_ok(),
     };
     let cached_cost = if is_fresh {
         cached_cost

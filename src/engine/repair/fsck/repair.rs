@@ -13,6 +13,8 @@ use crate::catalog::Catalog;
 use crate::error::{Code, Result};
 use crate::format::path::{self, KeyKind, NameKey};
 use crate::format::record::{self, Genesis};
+use crate::lsm::State;
+use crate::manifest::pins;
 use crate::repair::name_repair::restore_name_record;
 use crate::repair::salvage::accept_loss;
 use crate::repair::{rebuild_index, write_manifest};
@@ -163,6 +165,11 @@ impl Repairer<'_> {
                     KeyKind::Index => self.rebuild(object).await,
                     KeyKind::Slot if self.accept_loss => self.discard_slot(object).await,
                     KeyKind::Name => self.rewrite_record(object).await,
+                    KeyKind::Documents | KeyKind::Deletions => {
+                        let advice = self.advise_on_documents(object).await?;
+                        self.report_unrepaired(object, &advice);
+                        Ok(())
+                    }
                     kind => {
                         self.report_unrepaired(object, remedy(kind));
                         Ok(())
@@ -324,6 +331,27 @@ impl Repairer<'_> {
         }
     }
 
+    /// The remedy for a file of documents or deletions. A restore would discard the writes since its backup, and repairs no snapshot.
+    async fn advise_on_documents(&mut self, object: &str) -> Result<String> {
+        let remedy = remedy(KeyKind::Documents);
+        let Some(name) = self.owner_name(object).await? else {
+            return Ok(remedy.to_owned());
+        };
+        // Other damage may hide the snapshots.
+        let snapshots = only_snapshots_of(self.catalog, &name, object)
+            .await
+            .unwrap_or_default();
+        Ok(if snapshots.is_empty() {
+            format!("namespace `{name}` wrote it, and {remedy}")
+        } else {
+            format!(
+                "the documents of `{name}` are intact, and only its snapshot `{}` is damaged: overwrite the file from a copy of the \
+                 bucket, or delete the snapshot",
+                snapshots.join("`, `")
+            )
+        })
+    }
+
     /// The name of the namespace that an object belongs to, by its birth record.
     async fn owner_name(&mut self, object: &str) -> Result<Option<NamespaceName>> {
         let genesis = path::genesis(path::namespace_of(object));
@@ -337,6 +365,29 @@ impl Repairer<'_> {
         self.names.insert(genesis, name.clone());
         Ok(name)
     }
+}
+
+/// The snapshots that need a file; none if the namespace's documents or a branch need it too.
+async fn only_snapshots_of(
+    catalog: &Catalog,
+    name: &NamespaceName,
+    object: &str,
+) -> Result<Vec<String>> {
+    let namespace = catalog.peek_live(name).await?;
+    let state = Arc::clone(&namespace.view().state);
+    let needs_file = |state: &State| state.objects().any(|file| file.path == object);
+    let mut unpinned = BTreeMap::from([(object.to_owned(), ())]);
+    pins::exclude(&*catalog.shared.bucket, namespace.id(), &mut unpinned).await?;
+    let mut snapshots = Vec::new();
+    if needs_file(&state) || unpinned.is_empty() {
+        return Ok(snapshots);
+    }
+    for (label, snapshot) in state.snapshots.iter() {
+        if needs_file(&namespace.snapshot_state(*snapshot).await?) {
+            snapshots.push(label.clone());
+        }
+    }
+    Ok(snapshots)
 }
 
 /// Advice to the operator for an object that cannot be reconstructed.

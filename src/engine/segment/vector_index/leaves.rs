@@ -10,8 +10,6 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use crate::error::Result;
 use crate::format::vector_index::{LeafLocation, TreeRoot, in_object};
 use crate::lsm::VectorIndex;
-use crate::runtime::ComputePool;
-use crate::runtime::allocator::use_huge_pages;
 use crate::store::StoreKind;
 use crate::store::cache::{Admission, BlockCache, CachedFile, ReadRule, SummedPiece};
 use crate::types::{DistanceMetric, ObjectRef};
@@ -278,11 +276,7 @@ impl Leaves {
             .boxed()
     }
 
-    pub(super) async fn read_all(
-        &self,
-        compute: &ComputePool,
-        admission: Admission,
-    ) -> Result<ResidentLeaves> {
+    pub(super) async fn read_all(&self, admission: Admission) -> Result<ResidentLeaves> {
         let mut bytes = Vec::with_capacity(self.tree().leaf_bytes() as usize);
         let mut runs = self.runs(|_| true, u64::MAX, admission);
         while let Some(run) = runs.try_next().await? {
@@ -291,10 +285,6 @@ impl Leaves {
             // Reads of a local store may never yield.
             tokio::task::yield_now().await;
         }
-        let advise = move || {
-            use_huge_pages(&bytes);
-            ResidentLeaves(bytes)
-        };
-        compute.run(advise).await
+        Ok(ResidentLeaves(bytes))
     }
 }

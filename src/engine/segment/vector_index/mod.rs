@@ -409,12 +409,12 @@ impl VectorIndexReader {
         let Some(leaves) = leaves else {
             return Ok(false);
         };
-        let IndexStorage { cache, compute, .. } = &self.0.storage;
+        let cache = &self.0.storage.cache;
         let n_bytes = leaves.tree().leaf_bytes();
         if n_bytes <= cache.codes_room_bytes() && self.resident_leaves().is_none() {
             let all_pages = leaves.tree().group_pages();
             self.load_pages(&leaves, all_pages.collect()).await?;
-            let resident = Arc::new(leaves.read_all(compute, admission).await?);
+            let resident = Arc::new(leaves.read_all(admission).await?);
             cache.keep_codes(&self.leaves_key(), resident, n_bytes);
         }
         Ok(self.resident_leaves().is_some())

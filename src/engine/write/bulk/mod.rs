@@ -56,7 +56,7 @@ pub(crate) async fn commit_run(
     let shared = &namespace.shared;
     namespace.touch();
     // Rows in the tail are older than the run, and would hide its rows.
-    let (_, _turn) = maintain::flush_and_hold(namespace).await?;
+    let (_, turn) = maintain::flush_and_hold(namespace).await?;
     let accepts_run = |state: &State| state.schema == run.schema && is_writable(state);
     let is_unfit = |log: &Log| log.tail.is_touched() || !accepts_run(&log.state);
     let ClaimOutcome::Ours(claim, view) =
@@ -93,6 +93,7 @@ pub(crate) async fn commit_run(
         tracing::debug!(namespace = %namespace.name, error = %error.chain(), "codes of a bulk load were not kept in memory");
     }
     maintain::put_manifest(namespace, &state).await;
+    drop(turn);
     maintain::clean_log(namespace).await;
     maintain::consider_collection(namespace);
     namespace.segment_spans.push(claim.0, &Span::current());

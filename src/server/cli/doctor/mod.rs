@@ -11,7 +11,7 @@ pub(super) use self::thorough::examine;
 use super::startup;
 use crate::access::Authenticator;
 use crate::config::Settings;
-use crate::db::{Parts, preflight};
+use crate::db::{Node, Parts, preflight};
 use crate::error::Result;
 use crate::http::Tls;
 use crate::store::{self, Bucket, Provider};
@@ -29,8 +29,19 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
         println!("store: {}", node_parts.location);
         preflight::check_file_system(&node_parts, &settings.storage)?;
         preflight::check_conformance(&node_parts).await?;
+        preflight::check_clocks(&node_parts).await?;
         println!("store laws: all kept");
         report_retention(&*node_parts.bucket);
+        if node_parts.location.contains("tigris") || node_parts.location.contains("t3.storage.dev") {
+            println!(
+                "regions: unknown; a Global or Dual-region bucket of Tigris can lose writes, so use a Single-region or Multi-region bucket"
+            );
+        }
+        if settings.backup.url.is_some() {
+            let node = Node::without_disk_cache(settings, &node_parts)?;
+            node.engine().backups().check_destination().await?;
+            println!("backups: `backup.url` accepts writes");
+        }
         if let Some(report) = store::open::sweep(&settings.storage.url).await? {
             println!(
                 "unfinished files of crashed writers: {} removed ({} bytes), {} younger than an hour kept",

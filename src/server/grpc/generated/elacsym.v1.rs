@@ -1359,6 +1359,8 @@ pub struct CreateKeyRequest {
     pub ttl_seconds: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "7")]
     pub max_namespaces: ::core::option::Option<u64>,
+    #[prost(bool, tag = "8")]
+    pub allow_unknown_attributes: bool,
 }
 #[derive(serde::Deserialize)]
 #[serde(default)]

@@ -10,6 +10,7 @@ use elacsym_api::{Owner, Tenant};
 use serde_json::{Value as Json, json};
 
 use super::filter::filter_json;
+use crate::engine::CompactionOptions;
 use crate::engine::FlushOutcome;
 use crate::error::Result;
 use crate::grpc::call::{Call, Reply};
@@ -126,6 +127,7 @@ pub(in crate::grpc) async fn create_key(mut call: Call) -> Result<Reply> {
         "namespaces": request.namespaces,
         "filter": optional(request.filter, filter_json)?,
         "hidden_attributes": request.hidden_attributes,
+        "allow_unknown_attributes": request.allow_unknown_attributes,
         "ttl_seconds": request.ttl_seconds,
         "quotas": request.max_namespaces.map(|max| json!({"max_namespaces": max})),
     });
@@ -206,7 +208,10 @@ pub(in crate::grpc) async fn flush(mut call: Call) -> Result<Reply> {
 }
 
 pub(in crate::grpc) async fn compact(mut call: Call) -> Result<Reply> {
-    let operation = admit(&mut call).await?.begin_compaction(false).await?;
+    let operation = admit(&mut call)
+        .await?
+        .begin_compaction(CompactionOptions::default())
+        .await?;
     let outcome = operation.ended().await;
     call.reply::<proto::CompactResponse>(to_message(ReportView::from_outcome(
         &operation, &outcome,

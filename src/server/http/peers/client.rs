@@ -130,11 +130,12 @@ impl PeerClient {
 
     /// Opens a connection for frames; `None` if an earlier release or a proxy on the way refuses that.
     async fn upgrade(&self, server: &ServerRecord) -> Result<Option<Frames>, Failure> {
+        let token = self.identity.token_for(server.id);
         let request = Request::get(PATH)
             .header(header::HOST, "elacsym")
             .header(header::CONNECTION, "upgrade")
             .header(header::UPGRADE, PROTOCOL)
-            .header(TOKEN, &*self.identity.token_for(server.id))
+            .header(TOKEN, &token)
             .body(Full::<Bytes>::default())?;
         let stream = TokioIo::new(self.open_stream(server).await?);
         let (mut sender, driver) = http1::handshake(stream).await?;
@@ -148,7 +149,7 @@ impl PeerClient {
             ) {
                 return Ok(None);
             }
-            self.verify(server, &response)?;
+            verify(server, &token, &response)?;
             let upgraded = hyper::upgrade::on(response).await?;
             let parts = upgraded
                 .downcast::<TokioIo<Box<dyn Stream>>>()
@@ -197,15 +198,16 @@ impl PeerClient {
         trace_headers: HeaderMap,
         body: Bytes,
     ) -> Result<(Bytes, bool), Failure> {
+        let token = self.identity.token_for(server.id);
         let mut request = Request::post(PATH)
             .header(header::HOST, "elacsym")
-            .header(TOKEN, &*self.identity.token_for(server.id))
+            .header(TOKEN, &token)
             .body(Full::new(body))?;
         request.headers_mut().extend(trace_headers);
         let answer = async {
             sender.ready().await?;
             let response = sender.send_request(request).await?;
-            self.verify(server, &response)?;
+            verify(server, &token, &response)?;
             Ok::<_, Failure>(response.into_body().collect().await?.to_bytes())
         };
         match select(pin!(answer), driver).await {
@@ -218,15 +220,19 @@ impl PeerClient {
             }
         }
     }
+}
 
-    /// Checks that the server itself has answered. It shows its token only if it accepts the request.
-    fn verify(&self, server: &ServerRecord, response: &Response<Incoming>) -> Result<(), Failure> {
-        if self.identity.verify(server, token_of(response.headers())) {
-            return Ok(());
-        }
-        let status = response.status();
-        Err(format!("expected the server's token, found status {status} without it").into())
+/// Checks that the server itself has answered. It signs the token only if it accepts the request.
+fn verify(
+    server: &ServerRecord,
+    token: &str,
+    response: &Response<Incoming>,
+) -> Result<(), Failure> {
+    if Identity::is_reply_of(server, token, token_of(response.headers())) {
+        return Ok(());
     }
+    let status = response.status();
+    Err(format!("expected the server's signature, found status {status} without it").into())
 }
 
 impl Transport for PeerClient {

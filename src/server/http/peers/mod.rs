@@ -68,7 +68,7 @@ fn upgrade(
     request: Request,
 ) -> Result<Response> {
     let caller = service.authenticate_peer(identity, token_of(request.headers()))?;
-    let reply_token = caller.reply_token(identity);
+    let reply_token = identity.reply_to(token_of(request.headers()));
     let protocol = request.headers().get(header::UPGRADE);
     if protocol.is_none_or(|protocol| protocol != PROTOCOL) {
         return Err(Error::invalid(format!(
@@ -93,6 +93,7 @@ fn upgrade(
 
 async fn answer(service: &Service, identity: &Identity, request: Request) -> Result<Response> {
     let caller = service.authenticate_peer(identity, token_of(request.headers()))?;
+    let reply_token = identity.reply_to(token_of(request.headers()));
     let span = Span::continuing(
         "fleet.answer",
         request
@@ -106,5 +107,5 @@ async fn answer(service: &Service, identity: &Identity, request: Request) -> Res
         is_gzip: false,
     };
     let bytes = span.scope(caller.answer(body)).await?;
-    Ok(([(TOKEN, &*caller.reply_token(identity))], bytes).into_response())
+    Ok(([(TOKEN, reply_token)], bytes).into_response())
 }
