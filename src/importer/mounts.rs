@@ -48,7 +48,7 @@ impl KnownFolders {
         }
     }
 
-    /// Whether the nearest folder above a missing file is empty, and is not known to be the one that held the file. Blocks.
+    /// Whether the nearest folder above a missing file is empty, and has replaced the one that held the file. Blocks.
     pub(super) fn is_in_empty_replacement(&self, file: &Path) -> bool {
         let mut folders = file.ancestors().skip(1);
         let Some(folder) = folders.find_map(|folder| folder.canonicalize().ok()) else {
@@ -57,6 +57,7 @@ impl KnownFolders {
         let is_empty = folder
             .read_dir()
             .is_ok_and(|mut entries| entries.next().is_none());
-        is_empty && self.0.get(&folder) != FolderId::of(&folder).as_ref()
+        let known_id = self.0.get(&folder);
+        is_empty && known_id.is_some_and(|id| FolderId::of(&folder).as_ref() != Some(id))
     }
 }

@@ -308,14 +308,14 @@ impl<'a> Matcher<'a> {
         )))
     }
 
-    /// The sources in folders that are gone, and whose files are evidently in an imported folder now.
+    /// The sources in folders that are gone, and of whose files at least half are unchanged in an imported folder now.
     fn in_renamed_folders(&self, unpaired_paths: &BTreeMap<&str, PathBuf>) -> Vec<String> {
         let mut sources_by_folder: BTreeMap<&Path, Vec<(&str, &Path)>> = BTreeMap::new();
         for (source, path) in unpaired_paths {
             for folder in path
                 .ancestors()
                 .skip(1)
-                .take_while(|folder| !folder.exists())
+                .take_while(|folder| matches!(folder.try_exists(), Ok(false)))
             {
                 let rest = path.strip_prefix(folder).unwrap_or(path);
                 sources_by_folder
@@ -327,11 +327,12 @@ impl<'a> Matcher<'a> {
         let new_folders = Vec::from_iter(self.files.scopes.iter().filter_map(Scope::real_folder));
         let is_renamed = |sources: &Vec<(&str, &Path)>| {
             new_folders.iter().any(|new_folder| {
-                let is_there = |(_, rest): &&(&str, &Path)| {
-                    self.typed_paths.contains_key(&new_folder.join(rest))
+                let is_there = |(source, rest): &&(&str, &Path)| {
+                    let typed = self.typed_paths.get(&new_folder.join(rest));
+                    typed.is_some_and(|typed| (self.is_unchanged)(source, typed))
                 };
                 let n_there = sources.iter().filter(is_there).count();
-                n_there > 0 && 2 * n_there >= sources.len().min(self.typed_paths.len())
+                2 * n_there >= sources.len()
             })
         };
         let sources = sources_by_folder.into_values().filter(is_renamed).flatten();

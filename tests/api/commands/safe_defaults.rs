@@ -265,7 +265,7 @@ fn moved_or_renamed_folder_is_pruned_with_the_flag_and_named_without_it() {
             let files = [
                 ("a/shelf/stays.md", &b"stays"[..]),
                 ("a/shelf/goes.md", b"goes"),
-                ("a/other/x.md", b"other"),
+                ("a/other/stays.md", b"other"),
                 ("b/.keep", b""),
             ];
             let dir = folder(&files);
