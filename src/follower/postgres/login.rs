@@ -111,10 +111,11 @@ impl Login<'_> {
             return Ok((Connection::new(socket), Protection::default()));
         }
         let handshake = Handshake::prepare(options, host)?;
+        let checks_trust = handshake.checks_trust;
         let channel = handshake.perform(host, socket).await.map_err(|error| {
             // Where `psql` would encrypt, nobody expects plain text.
             if options.mode == TlsMode::Prefer
-                && tls::is_incompatible(&error)
+                && tls::is_incompatible(&error, checks_trust)
                 && let Some(cause) = tls::explain(host, &error)
             {
                 let message = format!(

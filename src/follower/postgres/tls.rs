@@ -121,19 +121,16 @@ fn read_identity(options: &TlsOptions, provider: &CryptoProvider) -> Result<Opti
     Ok(Some(CertifiedKey::new(chain, key)))
 }
 
-/// Whether a handshake has failed for lack of a version, cipher or key type in common, which libpq may well have.
-pub(super) fn is_incompatible(error: &io::Error) -> bool {
-    matches!(
-        error
-            .get_ref()
-            .and_then(|cause| cause.downcast_ref::<rustls::Error>()),
-        Some(
-            rustls::Error::PeerIncompatible(_)
-                | rustls::Error::AlertReceived(
-                    AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion
-                )
-        )
-    )
+/// Whether libpq may well have completed a handshake that has failed: it knows more versions, ciphers and keys, and reads more certificates.
+pub(super) fn is_incompatible(error: &io::Error, checks_trust: bool) -> bool {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(_) | rustls::Error::Other(_)) => !checks_trust,
+        Some(rustls::Error::AlertReceived(alert)) => matches!(
+            alert,
+            AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion
+        ),
+        cause => matches!(cause, Some(rustls::Error::PeerIncompatible(_))),
+    }
 }
 
 /// Explains an error of TLS itself, which no retry mends. `None` for a failure of the network.
@@ -155,6 +152,8 @@ pub(super) fn explain(host: &Host, error: &io::Error) -> Option<Error> {
 
 /// A handshake that is ready to be made.
 pub(super) struct Handshake {
+    /// Whether the server must have a certificate from a trusted authority.
+    pub(super) checks_trust: bool,
     config: ClientConfig,
     identity: Arc<Identity>,
 }
@@ -176,6 +175,7 @@ impl Handshake {
             host: (options.mode == TlsMode::VerifyFull).then(|| host.name.clone()),
             algorithms: provider.signature_verification_algorithms,
         };
+        let checks_trust = verifier.trusted.is_some();
         let identity = Arc::new(Identity {
             key: read_identity(options, &provider)?.map(Arc::new),
             was_sent: AtomicBool::new(false),
@@ -197,7 +197,11 @@ impl Handshake {
         if options.is_direct {
             config.alpn_protocols = vec![PROTOCOL.to_vec()];
         }
-        Ok(Self { config, identity })
+        Ok(Self {
+            checks_trust,
+            config,
+            identity,
+        })
     }
 
     /// Makes the handshake. [`explain`] tells the errors of TLS from those of the network.
