@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Tenancy;
 use crate::access::{KeySpec, Pattern};
-use crate::error::{Code, Error, Result};
+use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::policy::RowPolicy;
 use crate::types::{NamespaceName, NamespaceSchema};
 
@@ -21,13 +21,20 @@ impl Tenancy {
         }
         let mut unknown_paths = Vec::from_iter(&spec.hidden_attributes);
         let mut known_names = BTreeSet::new();
+        let mut is_complete = true;
         for pattern in &spec.namespaces {
             if unknown_paths.is_empty() {
                 return Ok(());
             }
-            for name in self.names_of(&Pattern::parse(pattern)?).await? {
+            let names = self.names_of(&Pattern::parse(pattern)?).await?;
+            is_complete &= names.len() < NAMESPACES_PER_PATTERN_MAX;
+            for name in names {
                 let schema = match self.engine.describe(&name).await {
                     Err(error) if error.code() == Code::NamespaceNotFound => continue,
+                    Err(error) if error.kind() == ErrorKind::Corrupted => {
+                        is_complete = false;
+                        continue;
+                    }
                     description => description?.schema,
                 };
                 unknown_paths.retain(|path| !hides_anything(path, &schema));
@@ -44,6 +51,12 @@ impl Tenancy {
         let Some(closest_name) = known_names.iter().min_by_key(distance) else {
             return Ok(());
         };
+        if !is_complete {
+            return Err(Error::invalid(format!(
+                "`hidden_attributes`: `{path}` was not found, but not all namespaces of the key could be read: check its spelling, and set \
+                 `allow_unknown_attributes` (`--allow-unknown-attributes`)"
+            )));
+        }
         Err(Error::invalid(format!(
             "`hidden_attributes`: no namespace of the key has `{path}`, so it would hide nothing: did you mean `{closest_name}`? For an \
              attribute that will be written later, set `allow_unknown_attributes` (`--allow-unknown-attributes`)"

@@ -171,9 +171,12 @@ class Namespace(_native.Namespace):
         """Moves all documents from the log into segments."""
         return Record(self._call("POST", self._path("flush"), None, timeout))
 
-    def compact(self, *, if_needed: bool = False, timeout: float | None = None) -> Record:
+    def compact(
+        self, *, if_needed: bool = False, purge_soft_deleted: bool = False, timeout: float | None = None
+    ) -> Record:
         """Merges and indexes the segments, and waits for that. With `if_needed`, does only what is due."""
-        return Record(self._complete(with_query(self._path("compact"), if_needed=if_needed), None, timeout))
+        path = with_query(self._path("compact"), if_needed=if_needed, purge_soft_deleted=purge_soft_deleted)
+        return Record(self._complete(path, None, timeout))
 
     def branch_from(self, *, source_namespace: str, timeout: float | None = None) -> WriteResponse:
         """Creates this namespace as a branch, which shares the files of its source."""

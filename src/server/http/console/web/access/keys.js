@@ -5,7 +5,19 @@ import { h } from "../lib/dom.js";
 import { dateTime, t } from "../lib/i18n.js";
 import { parseTyped, stringify } from "../lib/json.js";
 import { post, remove } from "../lib/requests.js";
-import { button, card, disclosure, field, form, hint, select, submitButton, success, table } from "../ui/controls.js";
+import {
+  button,
+  card,
+  checkbox,
+  disclosure,
+  field,
+  form,
+  hint,
+  select,
+  submitButton,
+  success,
+  table,
+} from "../ui/controls.js";
 import { pagedList, Tasks } from "../ui/task.js";
 
 const KEYS = "/v1/admin/keys";
@@ -96,6 +108,7 @@ function creation({ namespace }, tasks) {
   const days = h("input", { type: "number", min: 1, placeholder: t("keys.never") });
   const filter = h("input", { autocapitalize: "off", placeholder: '["team", "Eq", "sales"]' });
   const hidden = h("input", { autocapitalize: "off" });
+  let allowsUnknown = false;
 
   function request() {
     const [filterText, hiddenNames] = [filter.value.trim(), listOf(hidden.value)];
@@ -106,12 +119,16 @@ function creation({ namespace }, tasks) {
       ttl_seconds: days.valueAsNumber * DAY_SECONDS || undefined,
       filter: filterText.startsWith("[") ? parseTyped(filterText) : filterText || undefined,
       hidden_attributes: hiddenNames.length > 0 ? hiddenNames : undefined,
+      allow_unknown_attributes: allowsUnknown || undefined,
     });
   }
 
   const limits = disclosure(t("keys.rowSecurity"), () => [
     hint(t("keys.rowSecurityHint")),
     h("div", { class: "row" }, field(t("keys.filter"), filter), field(t("keys.hidden"), hidden)),
+    checkbox(t("keys.allowUnknown"), allowsUnknown, (isOn) => {
+      allowsUnknown = isOn;
+    }),
   ]);
   return form(
     () => tasks.run(t("keys.create"), request, secret),

@@ -312,6 +312,7 @@ export const messages = {
 
   access: "Access",
   keys: "Keys",
+  "keys.allowUnknown": "Allow attributes that do not exist yet",
   "keys.confirmRevocation": "Revoke key {name}? Programs that use it stop working.",
   "keys.confirmRotation": "Give key {name} a new secret? The old one works for another hour.",
   "keys.create": "Create key",
