@@ -45,6 +45,18 @@ async fn schedule_never_deletes_the_backups_of_another_namespace_of_the_name() {
             [3, 4, 5]
         );
         assert_ne!(backups[0]["namespace_id"], backups[1]["namespace_id"]);
+
+        // After a restore, the backup is the namespace's own, and takes its turn.
+        let name = backups[0]["name"].as_str().expect("a name");
+        rig.post(&format!("backups/{name}/restore")).await;
+        rig.clock.advance_ms(HOUR_MS);
+        rig.engine.backups().back_up_all().await.expect("a round");
+        let listing = rig.get("backups").await;
+        let backups = listing["backups"].as_array().expect("backups");
+        assert_eq!(
+            Vec::from_iter(backups.iter().map(|backup| &backup["rows"])),
+            [5, 3]
+        );
     }
 }
 
@@ -123,4 +135,23 @@ async fn rows_from_before_a_wide_attribute_are_flushed_and_merged_in_parts_that_
         .query(json!({"rank_by": ["id", "asc"], "limit": 5_000}))
         .await;
     assert_eq!(ids(&page), Vec::from_iter(1..=4_000));
+}
+
+#[tokio::test]
+async fn erasure_deletes_the_replaced_segment_although_a_long_log_follows_a_snapshot() {
+    let rig = Rig::new();
+    rig.write(rows(0..1)).await;
+    rig.ok("POST", "snapshots", json!({"name": "early"})).await;
+    for _ in 0..4_200 {
+        rig.write(rows(1..2)).await;
+    }
+    rig.post("compact").await;
+    rig.write(rows(2..4)).await;
+    let earlier_files = rig.keys(".parquet").await;
+    rig.post("flush").await;
+    let mut files = rig.keys(".parquet").await;
+    files.retain(|file| !earlier_files.contains(file));
+    assert_eq!(files.len(), 1);
+    rig.ok("POST", "erase", json!({"ids": [2]})).await;
+    assert!(!rig.keys(".parquet").await.contains(&files[0]));
 }

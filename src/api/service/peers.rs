@@ -27,7 +27,7 @@ impl Service {
     pub fn authenticate_peer(&self, identity: &Identity, token: &str) -> Result<PeerCaller> {
         let peer = Identity::sender_of(token).and_then(|id| self.engine().fleet().find_peer(id));
         let peer = peer.filter(|peer| identity.accept(&peer.record, token)).ok_or_else(|| {
-            let message = "this route is for the servers of the bucket: expected a new token of one with a heartbeat";
+            let message = "this route is for the servers of the bucket: expected a new token of one with a heartbeat, whose clock agrees to two minutes";
             Error::new(ErrorKind::Unauthenticated, Code::Unauthenticated, message)
         })?;
         Ok(PeerCaller {

@@ -44,18 +44,17 @@ pub(super) async fn exclude_replayed(
     }
     let mut n_slots = 0;
     for index in (0..window.n_young(&bounds)).rev() {
-        let (start, end) = (bounds.get(index + 1).map(|(seq, _)| *seq), bounds[index].0);
+        let end = bounds[index].0;
         if claims.first().is_none_or(|claim| *claim >= end) {
             continue;
         }
-        let state = match start {
-            Some(seq) => manifest::load_at(&*namespace.shared.bucket, id, seq).await?,
-            None => (newest_state.floor == 0 && newest_state.parent.is_none())
-                .then(|| State::initial(Rotation::default())),
+        let Some(state) = start_of_replay(namespace, &bounds[index + 1..]).await? else {
+            continue;
         };
-        // Without it, the states after it cannot be read either.
-        let Some(state) = state else { continue };
-        claims.retain(|claim| *claim > state.seq || state.claims.contains_key(claim));
+        // A restore brings back the files of claims that have long ended.
+        if newest_state.reset_seq() <= state.seq {
+            claims.retain(|claim| *claim > state.seq || state.claims.contains_key(claim));
+        }
         if claims.first().is_none_or(|claim| *claim >= end) {
             continue;
         }
@@ -69,6 +68,25 @@ pub(super) async fn exclude_replayed(
         exclude_until(namespace, state, end, orphans).await?;
     }
     Ok(())
+}
+
+/// The state from which readers replay what follows these manifests; `None` if they cannot, as from a snapshot before the history.
+async fn start_of_replay(
+    namespace: &Namespace,
+    manifests: &[(WalSeq, Timestamp)],
+) -> Result<Option<State>> {
+    let newest_view = namespace.view();
+    let floor = newest_view.state.floor;
+    // A manifest may have been thinned out since it was listed.
+    for (seq, _) in manifests {
+        if let Some(state) =
+            manifest::load_at(&*namespace.shared.bucket, namespace.id(), *seq).await?
+        {
+            return Ok((state.next_slot().block >= floor).then_some(state));
+        }
+    }
+    let has_first_slot = floor == 0 && newest_view.state.parent.is_none();
+    Ok(has_first_slot.then(|| State::initial(Rotation::default())))
 }
 
 async fn exclude_until(

@@ -21,12 +21,16 @@ use crate::boxed;
 use crate::config::Settings;
 use crate::engine::{Engine, ModelLoading, World};
 use crate::error::Result;
+use crate::runtime::clock::sleep_ms;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::{ComputePool, memory, memory_limit};
 use crate::store;
 use crate::store::cache::Disk;
 
 pub use self::parts::Parts;
+
+/// The time between attempts to record the retention periods, milliseconds.
+const PROMISE_RETRY_MS: u64 = 10_000;
 
 /// An engine with its dependencies and background work. Dropping it stops that work without waiting.
 ///
@@ -92,15 +96,29 @@ impl Node {
     }
 
     /// Records in the bucket how long this node keeps history and deleted namespaces, unless it records more. A short command promises
-    /// nothing, and only obeys the record. A failure is only logged, since a store that takes no writes still serves queries.
+    /// nothing, and only obeys the record. A failure is retried in the background, since a store that takes no writes still serves queries.
     #[boxed]
     pub async fn promise_retention(&self) {
-        if let Err(error) = self.engine.shared.promise_retention().await {
-            tracing::warn!(
-                error = error.chain(),
-                "retention periods were not recorded in the bucket"
-            );
-        }
+        let shared = Arc::clone(&self.engine.shared);
+        let Err(error) = shared.promise_retention().await else {
+            return;
+        };
+        tracing::warn!(
+            error = error.chain(),
+            "retention periods are not yet recorded in the bucket"
+        );
+        let shared = Arc::downgrade(&shared);
+        self.sweeper.spawn(async move {
+            loop {
+                sleep_ms(PROMISE_RETRY_MS).await;
+                let Some(shared) = shared.upgrade() else {
+                    return;
+                };
+                if shared.promise_retention().await.is_ok() {
+                    return;
+                }
+            }
+        });
     }
 
     /// Holds the whole process under `memory.limit`, which only a server may do, and only once. Errors: `Internal`.

@@ -281,6 +281,24 @@ async fn neither_the_stores_clock_nor_the_nodes_ends_the_undelete_period_alone()
 }
 
 #[tokio::test]
+async fn stores_clock_that_is_set_back_ends_no_undelete_period() {
+    let store = store(StoreKind::Http);
+    let world = World {
+        clock: Arc::new(ManualClock::new(Timestamp(BEGIN_MS))),
+        ..world_on(Arc::clone(&store) as _, 1)
+    };
+    let engine = Engine::new(world, EngineOptions::default());
+    engine.shared.confirmed_time().await.expect("a reading");
+    store.pass_ms(-2 * DAY_MS.cast_signed());
+    engine
+        .write(&name(), upsert([(1, 10)]), None)
+        .await
+        .expect("a commit");
+    engine.delete(&name()).await.expect("dropped");
+    assert_eq!(engine.admin().reap(false).await.expect("a pass").waiting, 1);
+}
+
+#[tokio::test]
 async fn date_that_is_ahead_lets_no_server_write_into_a_purged_namespace() {
     // The proxy stays wrong, or is right again just when its earlier date has come.
     for is_mended in [false, true] {

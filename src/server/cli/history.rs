@@ -196,6 +196,10 @@ pub(super) fn backup(args: &BackupArgs) -> Result<()> {
 pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
     let repository = &args.repository;
     repository.subject.print_replies(async |namespace| {
+        if args.name.is_none() {
+            let listing = namespace.backups(repository.from.as_deref()).await?;
+            check_one_namespace(namespace.name(), &listing)?;
+        }
         let name = repository
             .resolve_name(namespace, args.name.as_deref())
             .await?;
@@ -232,7 +236,6 @@ impl Repository {
             None => {
                 let listing = namespace.backups(self.from.as_deref()).await?;
                 check_readable(&listing, "the newest may be among them, so name a backup")?;
-                check_one_namespace(namespace.name(), &listing)?;
                 let newest_backup = listing
                     .backups
                     .last()

@@ -13,6 +13,7 @@ use super::demo::Demo;
 use super::startup;
 use crate::config::{ConsoleMode, GrpcListen, ServerSettings, Settings};
 use crate::db::{Node, Parts};
+use crate::engine::RetentionPeriod;
 use crate::error::{Error, Result};
 use crate::http::{self, Listener, Tls, peers};
 use crate::observability::log;
@@ -64,9 +65,12 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     let (background_tasks, resuming_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
     // The first request waits for what is left of this.
     background_tasks.spawn(async move { resuming_tenancy.resume().await });
-    future::join(store_check, node.promise_retention())
+    // The record of the retention is read meanwhile, and written once the store is known to be fit.
+    let admin = node.engine().admin();
+    future::join(store_check, admin.retention_ms(RetentionPeriod::History))
         .await
         .0?;
+    node.promise_retention().await;
     tenancy.join().await;
     if let Some(demo) = demo {
         demo.load(node.engine()).await?;

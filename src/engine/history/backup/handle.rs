@@ -1,5 +1,6 @@
 //! Calls for backups, and their schedule. A `url` of `None` is the default destination of the settings.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{BackupList, BackupQuota, BackupReport, Repository};
@@ -8,6 +9,7 @@ use crate::boxed;
 use crate::catalog::Catalog;
 use crate::error::{Code, Error, Result};
 use crate::format::backup::Backup;
+use crate::format::erasure::ErasureMarker;
 use crate::format::path;
 use crate::history::{self, Access, CopyReport, Source};
 use crate::maintain;
@@ -16,7 +18,7 @@ use crate::runtime::periodic;
 use crate::store::probe;
 use crate::telemetry::metrics::BackupOperation;
 use crate::types::id::validate_name;
-use crate::types::{NamespaceName, Timestamp};
+use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// The prefix of the names of scheduled backups, which alone are pruned.
 const SCHEDULED_NAME_PREFIX: &str = "auto-";
@@ -361,10 +363,12 @@ impl Backups {
         let inspection = async {
             let mut scheduled_backups = self.list_readable(name, None).await?;
             let namespace = self.catalog.peek_live(name).await?;
-            // Those of another namespace of this name may be all that is left of it.
-            scheduled_backups.retain(|(label, record)| {
-                label.starts_with(SCHEDULED_NAME_PREFIX) && record.namespace == namespace.id()
-            });
+            scheduled_backups.retain(|(label, _)| label.starts_with(SCHEDULED_NAME_PREFIX));
+            // Those of an unrelated namespace of this name may be all that is left of it.
+            if (scheduled_backups.iter()).any(|(_, record)| record.namespace != namespace.id()) {
+                let lineage = self.restored_lineage(&namespace).await?;
+                scheduled_backups.retain(|(_, record)| lineage.contains(&record.namespace));
+            }
             let is_up_to_date = match scheduled_backups.last() {
                 None => false,
                 Some((last, _)) if last == backup => true,
@@ -373,9 +377,9 @@ impl Backups {
                     repository.is_current(last, &namespace).await?
                 }
             };
-            Ok((scheduled_backups, is_up_to_date))
+            Ok((namespace.id(), scheduled_backups, is_up_to_date))
         };
-        let (scheduled_backups, is_up_to_date) = inspection.await.inspect_err(|error| {
+        let (id, scheduled_backups, is_up_to_date) = inspection.await.inspect_err(|error| {
             self.shared
                 .metrics
                 .history
@@ -385,15 +389,34 @@ impl Backups {
         if !is_up_to_date {
             let report = self.back_up(name, backup, None, false, None).await?;
             // The name may have got another namespace meanwhile.
-            let is_same_namespace =
-                |(_, record): &(String, Backup)| record.namespace == report.backup.namespace;
-            n_backups += usize::from(scheduled_backups.iter().all(is_same_namespace));
+            n_backups += usize::from(report.backup.namespace == id);
         }
         let n_surplus = n_backups.saturating_sub(self.shared.options.backup.keep.max(1));
         for (surplus_backup, _) in scheduled_backups.iter().take(n_surplus) {
             self.delete(name, surplus_backup, None).await?;
         }
         Ok(())
+    }
+
+    /// The ids of a namespace and of those whose backups it was restored from, directly or not.
+    async fn restored_lineage(&self, namespace: &Namespace) -> Result<BTreeSet<NamespaceId>> {
+        let prefix = path::erasure_prefix(&namespace.name);
+        let objects = self.shared.bucket.list(&prefix, None, None).await?;
+        let markers = objects
+            .iter()
+            .filter_map(|object| ErasureMarker::parse(&object.key));
+        let markers = Vec::from_iter(markers);
+        let mut lineage = BTreeSet::from([namespace.id()]);
+        let mut has_grown = true;
+        while has_grown {
+            has_grown = markers.iter().any(|(_, marker)| {
+                let ErasureMarker::Restore { heir, origin } = marker else {
+                    return false;
+                };
+                lineage.contains(heir) && lineage.insert(*origin)
+            });
+        }
+        Ok(lineage)
     }
 
     async fn repository(

@@ -59,7 +59,12 @@ impl NodeState {
 
     /// Lengthens the recorded periods to this node's settings. Errors: `Unavailable`.
     pub(crate) async fn promise_retention(&self) -> Result<()> {
-        let markers = self.list_retention().await?;
+        // A starting server has listed the record beside its checks, which begin the record of a new store.
+        let listing = self.retention.0.lock().clone();
+        let markers = match listing {
+            Some((markers, _)) if !markers.is_empty() => markers,
+            _ => self.list_retention().await?,
+        };
         for period in RetentionPeriod::ALL {
             let (setting, own_ms) = (period.setting(), self.options.retention_ms(period));
             match lengths_ms(&markers, period).max() {

@@ -60,7 +60,9 @@ impl NodeState {
             .monotonic_ms()
             .saturating_sub(reading.monotonic_ms);
         let store_time = Timestamp(reading.store_time.0.saturating_add_unsigned(elapsed_ms));
-        Ok(store_time.min(self.clock.now()))
+        // The store's clock may have been set back since the reading.
+        let date = self.store_time_or_own().await?;
+        Ok(store_time.min(date).min(self.clock.now()))
     }
 
     /// Like [`Self::confirmed_time`], but a dry run writes nothing.
