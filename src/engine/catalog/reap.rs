@@ -86,6 +86,11 @@ impl DropMarker {
             grace_start: time.clamp(written_at, Timestamp(latest_start)),
         })
     }
+
+    /// A marker that is dated ahead has the age 0, and must wait even for a period of no length.
+    fn is_grace_over(&self, now: Timestamp, grace_ms: u64) -> bool {
+        now >= self.time.min(self.grace_start) && age_ms(self.grace_start, now) >= grace_ms
+    }
 }
 
 impl Catalog {
@@ -140,7 +145,7 @@ impl Catalog {
                 .iter()
                 .filter_map(|object| DropMarker::parse(&self.shared, object))
             {
-                if is_purge(marker.time) || age_ms(marker.grace_start, now) >= grace_ms {
+                if is_purge(marker.time) || marker.is_grace_over(now, grace_ms) {
                     due_markers.entry(marker.id).or_default().push(marker);
                 } else {
                     report.waiting += 1;
@@ -464,8 +469,8 @@ impl Catalog {
         let now = self.shared.confirmed_time().await?;
         let markers = list_markers(&self.shared).await?.into_iter();
         let own_markers = markers.filter(|marker| marker.id == id && !is_purge(marker.time));
-        let last_dropped_at = own_markers.map(|marker| marker.grace_start).max();
-        Ok(last_dropped_at.is_some_and(|dropped_at| age_ms(dropped_at, now) >= grace_ms))
+        let last_marker = own_markers.max_by_key(|marker| marker.grace_start);
+        Ok(last_marker.is_some_and(|marker| marker.is_grace_over(now, grace_ms)))
     }
 
     /// Deletes a live namespace's marker, unless the namespace was dropped again meanwhile.
