@@ -54,7 +54,7 @@ use self::model::{Documents, Model};
 use self::server::{Features, Server};
 
 const SEEDS: SeedCounts = SeedCounts {
-    default: 100,
+    default: 200,
     full: 5_000,
 };
 const HOUR_MS: u64 = 3_600_000;
