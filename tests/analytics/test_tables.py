@@ -200,20 +200,15 @@ def test_attributes_of_16_bit_floats_are_left_out_by_name(node, readers):
 
 
 @pytest.mark.parametrize("change", ["widened", "added again"])
-def test_only_pyiceberg_misreads_a_tag_by_a_filter_on_a_column_that_changed_since(node, readers, change):
+def test_tag_is_omitted_with_its_reason_if_a_column_has_changed_since(node, readers, change):
     node.send("items", upsert_rows=[{"id": 1, "price": 1}, {"id": 2}, {"id": 3, "price": 4}])
     node.run("items", "snapshots", name="before")
     if change == "added again":
         node.send("items", schema={"price": {"drop": True}})
     node.send("items", schema={"price": "float" if change == "widened" else "int"})
     table = readers.catalog.load_table("default.items")
-    id = table.snapshot_by_name("before").snapshot_id
-    assert len(table.scan("price > 1", snapshot_id=id).to_arrow()) == 0
-    assert table.scan(snapshot_id=id).to_arrow()["price"].to_pylist() == [1, None, 4]
-    assert readers.polars(table, snapshot_id=id).filter(pl.col("price") > 1).collect()["id"].to_list() == [3]
-    assert readers.sql.sql(f"SELECT id FROM elacsym.default.items AT (VERSION => {id}) WHERE price > 1").fetchall() == [
-        (3,)
-    ]
+    assert list(table.refs()) == ["main"]
+    assert "`price`" in table.properties["elacsym.omitted-tag.before"]
 
 
 def test_loading_a_table_with_a_percent_deleted_writes_under_a_byte_a_row(node, readers, n_rows):
