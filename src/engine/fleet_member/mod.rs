@@ -156,8 +156,12 @@ impl FleetMember {
 
     /// Deletes the stored statuses of operations that ended long ago. Errors: `Unavailable`.
     pub async fn delete_old_statuses(&self) -> Result<()> {
-        for entry in self.shared.bucket.list(OPERATIONS, None, None).await? {
-            let now = self.shared.confirmed_time().await?;
+        let statuses = self.shared.bucket.list(OPERATIONS, None, None).await?;
+        if statuses.is_empty() {
+            return Ok(());
+        }
+        let now = self.shared.confirmed_time().await?;
+        for entry in statuses {
             if now.0 - entry.last_modified.0 > RETENTION_MS {
                 self.shared.bucket.delete(&entry.key).await?;
             }

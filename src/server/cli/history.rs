@@ -176,7 +176,9 @@ pub(super) fn backup(args: &BackupArgs) -> Result<()> {
                 return Ok(Vec::new());
             }
             Verify { repository, name } => {
-                let name = repository.resolve_name(namespace, name.as_deref()).await?;
+                let name = repository
+                    .resolve_name(namespace, name.as_deref(), |_| Ok(()))
+                    .await?;
                 namespace
                     .verify_backup(&name, repository.from.as_deref())
                     .await?
@@ -196,12 +198,9 @@ pub(super) fn backup(args: &BackupArgs) -> Result<()> {
 pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
     let repository = &args.repository;
     repository.subject.print_replies(async |namespace| {
-        if args.name.is_none() {
-            let listing = namespace.backups(repository.from.as_deref()).await?;
-            check_one_namespace(namespace.name(), &listing)?;
-        }
+        let check_listing = |listing: &Backups| check_one_namespace(namespace.name(), listing);
         let name = repository
-            .resolve_name(namespace, args.name.as_deref())
+            .resolve_name(namespace, args.name.as_deref(), check_listing)
             .await?;
         args.destination.check(namespace).await?;
         let mut body = args.destination.body();
@@ -229,13 +228,19 @@ impl Subject {
 }
 
 impl Repository {
-    /// Validates the name of a backup; without one, finds that of the newest.
-    async fn resolve_name(&self, namespace: &Namespace, name: Option<&str>) -> Result<String> {
+    /// Validates the name of a backup; without one, finds that of the newest, if the listing passes `check_listing`.
+    async fn resolve_name(
+        &self,
+        namespace: &Namespace,
+        name: Option<&str>,
+        check_listing: impl FnOnce(&Backups) -> Result<()>,
+    ) -> Result<String> {
         let name = match name {
             Some(name) => name.to_owned(),
             None => {
                 let listing = namespace.backups(self.from.as_deref()).await?;
                 check_readable(&listing, "the newest may be among them, so name a backup")?;
+                check_listing(&listing)?;
                 let newest_backup = listing
                     .backups
                     .last()
