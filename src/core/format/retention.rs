@@ -90,10 +90,8 @@ mod tests {
 
     #[test]
     fn markers_keep_their_keys() {
-        let (history, undelete) = (
-            "retention/history-00000000000003600000",
-            "retention/undelete-00000000000000000000",
-        );
+        let history = "retention/history-00000000000003600000";
+        let undelete = "retention/undelete-00000000000000000000";
         assert_eq!(History.marker(HOUR_MS), history);
         assert_eq!(History.parse_marker(history), Some(HOUR_MS));
         assert_eq!(Undelete.parse_marker(undelete), Some(0));

@@ -137,7 +137,7 @@ impl Catalog {
             }
             Lifecycle::Dropped => {}
         }
-        // A branch in the making keeps a purged log from ending.
+        // A pin in the log defers the entry that ends it, so only the marker shows that such a namespace was purged.
         let purge_marker = path::dropped(purge_marker_time(&state), id);
         if !state.pins.is_empty() && !bucket.get(&purge_marker).await?.is_missing() {
             return Err(reaped_error(name));

@@ -318,9 +318,9 @@ impl Catalog {
             }
         }
         let state = &namespace.view().state;
-        let awaits_branch = state.life == Lifecycle::Dropped && !state.pins.is_empty();
+        let awaits_unpin = state.life == Lifecycle::Dropped && !state.pins.is_empty();
         if state.life == Lifecycle::Reaped
-            || (awaits_branch && purge_marker_time(state) == marker_time)
+            || (awaits_unpin && purge_marker_time(state) == marker_time)
         {
             return Ok(());
         }

@@ -27,7 +27,8 @@ pub(super) struct Remains {
 impl Remains {
     /// Lists the objects. `tombstone` is the key of the last manifest, which stays. Errors: `Unavailable`.
     pub(super) async fn list(shared: &NodeState, id: NamespaceId, tombstone: &str) -> Result<Self> {
-        let (prefix, quarantine_prefix) = (path::all_of(id), path::quarantine_prefix(id));
+        let prefix = path::all_of(id);
+        let quarantine_prefix = path::quarantine_prefix(id);
         let (objects, quarantine_markers) = futures::try_join!(
             shared.bucket.list(&prefix, None, None),
             shared.bucket.list(&quarantine_prefix, None, None)
@@ -40,7 +41,8 @@ impl Remains {
             slots: Vec::new(),
             reaped_at: None,
         };
-        let (wal_prefix, pin_prefix) = (path::wal_prefix(id), path::pin_prefix(id));
+        let wal_prefix = path::wal_prefix(id);
+        let pin_prefix = path::pin_prefix(id);
         let file_prefixes = [path::segment_prefix(id), path::deletions_prefix(id)];
         let metadata_prefixes = [
             path::manifest_prefix(id),

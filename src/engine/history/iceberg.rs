@@ -92,7 +92,8 @@ pub(crate) async fn load_table(
         .snapshots
         .iter()
         .filter(|(name, _)| *name != MERGE_BASE && !is_merge_head(name));
-    let (mut tags, schema) = (Vec::new(), &state.schema);
+    let schema = &state.schema;
+    let mut tags = Vec::new();
     for (name, snapshot) in named_snapshots {
         tags.push(async move {
             (

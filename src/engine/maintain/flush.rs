@@ -371,7 +371,8 @@ async fn flush_claimed(
     let mut sealed_segments = seal_tail(namespace, view);
     let mut segments = Vec::new();
     while let Some(sealed_segment) = sealed_segments.try_next().await? {
-        let (number, point) = (segments.len() as u32, FailPoint::UploadFlush);
+        let number = segments.len() as u32;
+        let point = FailPoint::UploadFlush;
         let upload =
             upload_and_cache_segment(namespace, claim, number, sealed_segment, point, began_ms);
         segments.push(upload.await?);

@@ -206,8 +206,8 @@ async fn first_block_within_limit(namespace: &Namespace) -> Result<u64> {
     ))
 }
 
-/// Appends a truncation if blocks or enough manifests can be released; no block is without `protected_states`. Returns the first retained
-/// block.
+/// Appends a truncation if blocks or enough manifests can be released, and returns the first retained block. If `protected_states` is
+/// empty, only manifests are released.
 async fn append_truncation(
     namespace: &Arc<Namespace>,
     protected_states: &[State],

@@ -13,10 +13,10 @@ use crate::error::Result;
 pub(super) struct RetentionArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Record how long past states are kept, such as 1h or 7d, also if that shortens the period
+    /// Record how long past states are kept, such as 1h or 7d, even if that shortens the period
     #[arg(long, value_name = "DURATION")]
     history: Option<String>,
-    /// Record how long a deleted namespace can be restored, such as 24h or 30d, also if that shortens the period
+    /// Record how long a deleted namespace can be restored, such as 24h or 30d, even if that shortens the period
     #[arg(long, value_name = "DURATION")]
     undelete_grace: Option<String>,
 }

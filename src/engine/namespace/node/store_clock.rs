@@ -73,7 +73,8 @@ impl NodeState {
         self.confirmed_time().await
     }
 
-    /// The time at which a marker was written, whose key says `named_time`. On a remote store, that is only a `Date`.
+    /// The time at which a marker was written. `named_time` is the time in its key, which on a remote store comes from a `Date` header
+    /// and may be wrong.
     pub(crate) fn marker_written_at(&self, marker: &ListEntry, named_time: Timestamp) -> Timestamp {
         match self.bucket.kind() {
             StoreKind::Http => marker.last_modified,
