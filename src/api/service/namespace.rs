@@ -174,7 +174,7 @@ impl Tenant {
         let mut count_query = QueryRequest::new(vec![Subquery::Totals(Aggregate::count(None))]);
         let response = Box::pin(self.run(&mut count_query)).await?;
         let description = Description {
-            schema: Arc::new(policy.restrict(&full_description.schema)),
+            schema: view.visible_schema(&policy),
             rows: response.found.first().map_or(0, SubqueryResult::count),
             bytes: 0,
             unindexed_rows: 0,

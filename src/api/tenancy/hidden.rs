@@ -80,5 +80,5 @@ fn hides_anything(path: &str, schema: &NamespaceSchema) -> bool {
         filter: None,
         hidden: vec![path.to_owned()],
     };
-    policy.restrict(schema).attributes.len() < schema.attributes.len()
+    policy.restrict(schema, &[]).attributes.len() < schema.attributes.len()
 }

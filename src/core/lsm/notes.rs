@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::checkpoint::{Checkpoint, RestoreSource};
 use super::settings::{BACKFILL_ERROR, EMBEDDED_FROM, MERGE_LOST};
 use super::state::State;
-use crate::types::{AttrId, WalSeq};
+use crate::types::{AttrId, NamespaceSchema, WalSeq};
 
 /// The `settings` of a `Configure` entry; `None` removes a key.
 pub type NoteChanges = BTreeMap<String, Option<String>>;
@@ -15,7 +15,11 @@ impl State {
     /// The notes to commit before a restore: of the attributes that it takes away without anybody having dropped them.
     pub fn notes_for_restore(&self, source: RestoreSource, checkpoint: &Checkpoint) -> NoteChanges {
         let restored = &checkpoint.schema;
-        let mut changes = NoteChanges::new();
+        // The backup of an earlier namespace brings the origins of its own vectors.
+        let mut changes: NoteChanges = (checkpoint.config.iter())
+            .filter(|(key, _)| key.starts_with(EMBEDDED_FROM))
+            .map(|(key, text)| (key.clone(), Some(text.clone())))
+            .collect();
         for attribute in restored.attributes.values() {
             changes.insert(lost_key(attribute.id), None);
         }
@@ -46,14 +50,21 @@ impl State {
 
     /// The notes to commit before an embedding ends, after which the schema no longer tells where its vectors came from.
     pub fn notes_of_embeddings(&self) -> NoteChanges {
-        let notes = self
-            .schema
-            .attributes
-            .iter()
-            .filter_map(|(name, attribute)| {
-                let source = attribute.embedding.as_ref()?.source.clone();
-                Some((origin_key(name, attribute.id), Some(source)))
-            });
+        let embeddings = self.schema.embeddings();
+        let origins = embeddings.map(|(target, embedding)| (target, &*embedding.source));
+        self.notes_of_origins(&self.schema, origins)
+    }
+
+    /// The notes that vector attributes of `schema` were filled from texts. `origins` pairs their names.
+    pub fn notes_of_origins<'a>(
+        &self,
+        schema: &NamespaceSchema,
+        origins: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> NoteChanges {
+        let notes = origins.filter_map(|(target, source)| {
+            let key = origin_key(target, schema.get(target)?.id);
+            Some((key, Some(source.to_owned())))
+        });
         self.without_unchanged(notes.collect())
     }
 

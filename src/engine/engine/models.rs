@@ -53,7 +53,7 @@ impl Engine {
         });
         let reranker = reranker.transpose()?;
         let mut own_request = request.clone();
-        let own_schema = visible_schema(request, &views.members[0].1.schema);
+        let own_schema = visible_schema(request, &views.members[0].1);
         if let Some(examples) = Examples::bind(&mut own_request, &own_schema)? {
             let lookup = examples.lookup(&own_request);
             let rows = Box::pin(self.run_admitted(name, &lookup, None)).await?;
@@ -253,7 +253,7 @@ impl QueryTexts {
     /// Checks that each text which has a meaning in another state has the same one there. Errors: `Gone`.
     fn check_meaning(&self, name: &NamespaceName, view: &View) -> Result<()> {
         let (schema, mut asks) = (
-            visible_schema(&self.request, &view.schema),
+            visible_schema(&self.request, view),
             self.request.subqueries.clone(),
         );
         let vectors = asks.iter_mut().flat_map(embed::vectors_mut);

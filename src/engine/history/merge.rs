@@ -368,6 +368,15 @@ impl<'a> MergePass<'a> {
             if self.should_write {
                 refuse_conflicts(self.run.merge, conflicts.len() as u64, &conflicts)?;
             }
+            // Vectors that arrive without their embedding must stay hidden with their texts.
+            let origins = |state: &State| {
+                let theirs = &self.states[self.states.len() - 1].state;
+                state.notes_of_origins(&schema, theirs.noted_embeddings())
+            };
+            if self.should_write && !origins(&view.state).is_empty() {
+                maintain::commit_notes(self.source, origins).await?;
+                continue;
+            }
             if self.should_write && (!documents.is_empty() || schema != view.schema) {
                 let replacement = Replacement {
                     schema: Arc::clone(&schema),

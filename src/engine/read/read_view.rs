@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::scan::policy::restrict_schema;
 use super::view::run_view;
 use super::whole_files::spawn_due_fetches;
 use crate::boxed;
@@ -10,8 +11,9 @@ use crate::error::{Error, Result};
 use crate::namespace::{DueOnRead, Namespace, ReportDue, View};
 use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
-use crate::types::NamespaceName;
+use crate::types::policy::RowPolicy;
 use crate::types::system::Cutoffs;
+use crate::types::{NamespaceName, NamespaceSchema};
 
 /// A state of a namespace, and the time by which its documents expire. Holds the unflushed rows of that state in memory, so it
 /// is meant for the queries of one request. Does not keep replaced segments from being collected.
@@ -26,6 +28,11 @@ impl ReadView {
     /// The name of the namespace.
     pub fn name(&self) -> &NamespaceName {
         &self.namespace.name
+    }
+
+    /// The schema without the attributes that a policy hides.
+    pub fn visible_schema(&self, policy: &RowPolicy) -> Arc<NamespaceSchema> {
+        restrict_schema(policy, &self.view)
     }
 
     /// Runs a request on this state, whatever its consistency level.

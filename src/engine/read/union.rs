@@ -22,8 +22,7 @@ use crate::types::NamespaceSchema;
 pub(crate) type Member = (Arc<Namespace>, Arc<View>);
 
 fn visible_schemas<'a>(request: &QueryRequest, members: &'a [Member]) -> Vec<NamedSchema<'a>> {
-    let schema =
-        |(namespace, view): &'a Member| (&namespace.name, visible_schema(request, &view.schema));
+    let schema = |(namespace, view): &'a Member| (&namespace.name, visible_schema(request, view));
     members.iter().map(schema).collect()
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn run_view(
     }
     let began_ms = shared.clock.monotonic_ms();
     let planning = Span::child("plan");
-    let schema = policy::visible_schema(request, &view.schema);
+    let schema = policy::visible_schema(request, view);
     let subqueries = bind_off_loop(request, &schema, &shared.compute).await?;
     if !request.explain {
         check_unindexed_scan(&subqueries, view)?;

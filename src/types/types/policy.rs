@@ -16,8 +16,8 @@ pub struct RowPolicy {
 }
 
 impl RowPolicy {
-    /// The schema without the hidden attributes.
-    pub fn restrict(&self, schema: &NamespaceSchema) -> NamespaceSchema {
+    /// The schema without the hidden attributes. `origins` pairs vector attributes with the texts that once filled them.
+    pub fn restrict(&self, schema: &NamespaceSchema, origins: &[(&str, &str)]) -> NamespaceSchema {
         let hidden_roots: Vec<String> = self
             .hidden
             .iter()
@@ -33,9 +33,12 @@ impl RowPolicy {
         let is_hidden = |name: &str| hidden_roots.iter().any(|root| is_within(name, root));
         // A text can be guessed from its vector, or from its distance to queries.
         attributes.retain(|name, attribute| {
-            let mut sources = attribute.embedding.iter();
+            let source = (attribute.embedding.as_ref()).map(|embedding| embedding.source.as_str());
+            let earlier_sources = (origins.iter())
+                .filter(|(vector, _)| vector == name)
+                .map(|(_, text)| *text);
             !is_hidden(encoded_list(name).unwrap_or(name))
-                && !sources.any(|embedding| is_hidden(&embedding.source))
+                && !earlier_sources.chain(source).any(is_hidden)
         });
         nesting
             .0

@@ -71,6 +71,46 @@ async fn hidden_text_hides_its_vector() {
 }
 
 #[tokio::test]
+async fn vector_stays_hidden_with_its_text_after_the_embedding_has_ended() {
+    let (server, _provider) = server().await;
+    server.write(upsert(&["top secret"])).await.ok();
+    let spec =
+        json!({"name": "k", "role": "read", "namespaces": "t*", "hidden_attributes": ["text"]});
+    let key = server.key(spec).await;
+    let ended = json!({"schema": {"text": {"type": "string", "embed": null}}});
+    server.write(ended.clone()).await.ok();
+    let post = async |path: &str, body| server.admin("POST", path, body).await;
+    post("/v2/namespaces/t2", json!({"branch_from_namespace": "t"})).await;
+    post("/v2/namespaces/t3", json!({"copy_from_namespace": "t"})).await;
+    // Over a namespace that has never had the embedding.
+    post("/v1/namespaces/t3/backups", json!({"name": "b"})).await;
+    server
+        .admin("DELETE", "/v2/namespaces/t3", Value::Null)
+        .await;
+    post("/v2/namespaces/t3", json!({"upsert_rows": [{"id": 2}]})).await;
+    post("/v1/namespaces/t3/backups/b/restore", json!({})).await;
+    // Into a namespace whose branch had the embedding.
+    post(
+        "/v2/namespaces/t4",
+        json!({"schema": {"id": "uint", "text": "string"}}),
+    )
+    .await;
+    post("/v2/namespaces/t5", json!({"branch_from_namespace": "t4"})).await;
+    post("/v2/namespaces/t5", upsert(&["top secret"])).await;
+    post("/v2/namespaces/t5", ended).await;
+    post("/v1/namespaces/t4/merge", json!({"from": "t5"})).await;
+    for name in ["t", "t2", "t3", "t4"] {
+        let path = format!("/v2/namespaces/{name}/query");
+        let rows = async |key| server.call(key, "POST", &path, all_rows()).await.ok();
+        assert!(rows(OPERATOR).await["rows"][0]["embed_text"].is_array());
+        assert_eq!(rows(&key).await["rows"], json!([{"id": 1}]), "{name}");
+        let path = format!("/v1/namespaces/{name}/schema");
+        let schema = server.call(&key, "GET", &path, Value::Null).await.ok();
+        assert!(schema.get("embed_text").is_none(), "{name}: {schema}");
+    }
+}
+
+#[tokio::test]
 async fn quotas_refuse_before_a_model_is_called() {
     let (server, provider) = server().await;
     server

@@ -26,7 +26,7 @@ use crate::read::view::run_view;
 use crate::rows::raw;
 use crate::types::filter::Filter;
 use crate::types::system::Cutoffs;
-use crate::types::{DocId, NamespaceName, NamespaceSchema, Timestamp, WalSeq, limits};
+use crate::types::{DocId, NamespaceName, Timestamp, WalSeq, limits};
 
 /// The two states of a request.
 struct Comparison<'a> {
@@ -61,7 +61,7 @@ pub(in crate::read) async fn run(
             ..request.clone()
         },
     };
-    let visible_schema = |view: &View| policy::visible_schema(request, &view.schema);
+    let visible_schema = |view: &View| policy::visible_schema(request, view);
     bind_off_loop(
         &plain_request,
         &visible_schema(new),
@@ -152,26 +152,26 @@ async fn earlier_view(
             "a restore changed the type of its ids",
         ));
     }
-    let bind = |schema: &Arc<NamespaceSchema>| {
-        let schema = policy::visible_schema(request, schema);
+    let bind = |view: &View| {
+        let schema = policy::visible_schema(request, view);
         async move {
             bind_off_loop(request, &schema, &namespace.shared.compute)
                 .await
                 .map(drop)
         }
     };
-    if bind(&old.schema).await.is_ok() {
+    if bind(old).await.is_ok() {
         return Ok(Some(Arc::clone(old)));
     }
-    let schema = Arc::new(complete_schema(&old.schema, &new.schema));
-    bind(&schema).await.map_err(|error| {
+    let completed_view = old.with_schema(Arc::new(complete_schema(&old.schema, &new.schema)));
+    bind(&completed_view).await.map_err(|error| {
         let reason = format!(
             "the query does not fit the schema at `since` ({})",
             error.message()
         );
         start_over_error(name, &reason)
     })?;
-    Ok(Some(Arc::new(old.with_schema(schema))))
+    Ok(Some(Arc::new(completed_view)))
 }
 
 fn policy_filter(request: &QueryRequest) -> Option<&Filter> {

@@ -13,21 +13,26 @@ use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, RowMask, Verdict};
 use crate::index::tenants::Tenants;
-use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::namespace::{SEGMENT_CONCURRENCY, View, with_segment_context};
 use crate::query::request::QueryRequest;
 use crate::read::source::{Part, Source, TailRows};
 use crate::types::NamespaceSchema;
 use crate::types::policy::RowPolicy;
 
-/// The schema that a request may see.
-pub(crate) fn visible_schema(
-    request: &QueryRequest,
-    schema: &Arc<NamespaceSchema>,
-) -> Arc<NamespaceSchema> {
+/// The schema of a view that a request may see.
+pub(crate) fn visible_schema(request: &QueryRequest, view: &View) -> Arc<NamespaceSchema> {
     match &request.policy {
-        Some(policy) if !policy.hidden.is_empty() => Arc::new(policy.restrict(schema)),
-        _ => Arc::clone(schema),
+        Some(policy) => restrict_schema(policy, view),
+        None => Arc::clone(&view.schema),
     }
+}
+
+pub(in crate::read) fn restrict_schema(policy: &RowPolicy, view: &View) -> Arc<NamespaceSchema> {
+    if policy.hidden.is_empty() {
+        return Arc::clone(&view.schema);
+    }
+    let origins = Vec::from_iter(view.state.noted_embeddings());
+    Arc::new(policy.restrict(&view.schema, &origins))
 }
 
 /// Hides the rows that fail the policy's filter. Errors: from the readers. Cancel safe.
