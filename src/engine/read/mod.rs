@@ -47,6 +47,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use self::changes::revoked::without_revoked;
 use self::changes::since;
 use self::view::run_view;
 use self::whole_files::spawn_due_fetches;
@@ -118,8 +119,13 @@ impl QueryRunner<'_> {
             let changes = self.run_since(namespace, view).boxed().await;
             return changes.map_err(|error| since::reword_retention_error(&namespace.name, error));
         }
+        let mut narrowed_request = None;
         if let Some(as_of) = &request.as_of {
             view = namespace.view_of(as_of, view).await?;
+            narrowed_request = match without_revoked(request, namespace, &view, report).await {
+                Ok(narrowed_request) => narrowed_request,
+                Err(error) => return Err(namespace.explain_past_read(error, view.seq).await),
+            };
         }
         let mut restarts = 0;
         // Segments that a degraded query skips. Each iteration restarts or skips one more.
@@ -129,6 +135,7 @@ impl QueryRunner<'_> {
                 Some(early) => early,
                 None => {
                     let cutoffs = namespace.cutoffs(&view);
+                    let request = narrowed_request.as_deref().unwrap_or(request);
                     run_view(
                         request,
                         report,

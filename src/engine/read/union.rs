@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 
 use super::bind::{bind_off_loop, check_unindexed_scan};
+use super::changes::revoked::without_revoked;
 use super::scan::policy::visible_schema;
 use super::source::Source;
 use super::view::{OpenMember, open_source, respond};
@@ -87,13 +88,15 @@ pub(crate) async fn run(
             subqueries,
         });
         let cutoffs = namespace.cutoffs(view);
-        openings.push(open_source(
-            request,
-            namespace,
-            view,
-            (cutoffs, &no_segments),
-            schema,
-        ));
+        let skipped = (cutoffs, &no_segments);
+        openings.push(async move {
+            let narrowed_request = match request.as_of {
+                Some(_) => without_revoked(request, namespace, view, report).await?,
+                None => None,
+            };
+            let request = narrowed_request.as_deref().unwrap_or(request);
+            open_source(request, namespace, view, skipped, schema).await
+        });
     }
     let mut sources = Vec::new();
     for ((source, _), (namespace, _)) in try_join_all(openings).await?.into_iter().zip(members) {

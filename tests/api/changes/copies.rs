@@ -285,7 +285,7 @@ async fn restricted(rig: &Rig, filter: Value, since: u64) -> String {
 }
 
 #[tokio::test]
-async fn restricted_feed_reports_only_visibility_changes_of_hidden_attributes() {
+async fn restricted_feed_reports_only_the_documents_that_its_reader_sees_or_saw() {
     let mut rig = Rig::new();
     let rows = |readers: [&[&str]; 4]| {
         Value::from_iter(
@@ -300,7 +300,10 @@ async fn restricted_feed_reports_only_visibility_changes_of_hidden_attributes() 
         .await;
     let sales = json!(["readers", "Contains", "sales"]);
     rig.in_every_place(async |rig| {
-        assert_eq!(restricted(rig, sales.clone(), 2).await, "1 Left, 2 Added")
+        assert_eq!(
+            restricted(rig, sales.clone(), 2).await,
+            "1 Left, 2 Added, 3 Changed"
+        )
     })
     .await;
     // A filter on an unknown attribute shows nothing, so the deletion of 4 is none of this reader's business.

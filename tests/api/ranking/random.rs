@@ -139,9 +139,11 @@ impl World {
                 );
             }
         }
+        let is_still_shown =
+            |row: &Row| (self.rows.get(&row.id)).is_some_and(|today| today.team != HIDDEN_TEAM);
         let is_visible = |row: &&Row| {
             (query.has_all_namespaces || row.namespace() == NAMES[0])
-                && !(is_restricted && row.team == HIDDEN_TEAM)
+                && (!is_restricted || (row.team != HIDDEN_TEAM && is_still_shown(row)))
         };
         let rows = if is_past {
             &self.earlier_rows

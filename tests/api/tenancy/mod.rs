@@ -20,6 +20,7 @@ mod policy;
 #[cfg(feature = "qdrant")]
 mod qdrant;
 mod quotas;
+mod revoked;
 mod scale_to_zero;
 mod sizes;
 mod spending;

@@ -73,8 +73,8 @@ impl Twins {
         }
     }
 
-    async fn compare(&self, namespace: &str, has_snapshot: bool) {
-        for (method, path, body, is_valid) in requests(namespace, has_snapshot) {
+    async fn compare(&self, namespace: &str) {
+        for (method, path, body, is_valid) in requests(namespace) {
             // The operator's result must not reach the key through the cache.
             self.whole.call(OPERATOR, method, &path, body.clone()).await;
             let (found, expected) = (
@@ -136,12 +136,12 @@ fn comparable(mut json: Value) -> Value {
     json
 }
 
-fn requests(namespace: &str, has_snapshot: bool) -> Vec<(&'static str, String, Value, bool)> {
+fn requests(namespace: &str) -> Vec<(&'static str, String, Value, bool)> {
     let (near, words) = (
         json!(["vector", "ANN", [3, 2]]),
         json!(["text", "BM25", "harbour report"]),
     );
-    let mut valid = vec![
+    let valid = [
         all_rows(),
         json!({"rank_by": near, "limit": 7, "include_attributes": ["owner", "n"]}),
         json!({"rank_by": words, "limit": 9, "exclude_attributes": ["vector", "salary"]}),
@@ -157,14 +157,6 @@ fn requests(namespace: &str, has_snapshot: bool) -> Vec<(&'static str, String, V
         json!({"aggregate_by": {"all": ["Count"]}, "group_by": ["owner.city"], "limit": 10}),
         json!({"queries": [{"rank_by": near, "limit": 5}, {"rank_by": words, "limit": 5}], "rerank_by": ["RRF"]}),
     ];
-    if has_snapshot {
-        valid.extend([
-            json!({"since": {"snapshot": "s"}, "include_attributes": true, "limit": 1_000}),
-            json!({"since": {"snapshot": "s"}, "filters": "n > 2", "limit": 4}),
-            json!({"since": {"snapshot": "s"}, "rank_by": words, "limit": 20}),
-            json!({"as_of": {"snapshot": "s"}, "rank_by": words, "limit": 20, "include_attributes": true}),
-        ]);
-    }
     let invalid = [
         json!({"rank_by": ["salary", "desc"], "limit": 1}),
         json!({"rank_by": ["notes", "BM25", "merger"], "limit": 1}),
@@ -225,26 +217,22 @@ fn requests(namespace: &str, has_snapshot: bool) -> Vec<(&'static str, String, V
 async fn restricted_key_gets_the_responses_of_a_namespace_with_only_its_documents() {
     let mut twins = Twins::new().await;
     twins.write(0..120, 0).await;
-    twins.compare("t", false).await;
-    twins
-        .both("/v1/namespaces/t/snapshots", json!({"name": "s"}))
-        .await;
-    twins.compare("t", true).await;
+    twins.compare("t").await;
     // Odd documents enter and leave the filter; even ones change only in hidden attributes.
     twins.write(60..150, 1).await;
-    twins.compare("t", true).await;
+    twins.compare("t").await;
     for step in ["flush", "compact"] {
         twins
             .both(&format!("/v1/namespaces/t/{step}"), Value::Null)
             .await;
-        twins.compare("t", true).await;
+        twins.compare("t").await;
     }
     twins
         .both("/v2/namespaces/t2", json!({"branch_from_namespace": "t"}))
         .await;
     twins.whole = twins.whole.another().await;
-    twins.compare("t", true).await;
-    twins.compare("t2", false).await;
+    twins.compare("t").await;
+    twins.compare("t2").await;
 }
 
 #[tokio::test]

@@ -129,14 +129,9 @@ impl Diff {
         let max_ids = max_ids
             .min(ids_at_once(&self.old.view))
             .min(ids_at_once(&self.new.view));
-        while self.candidates.len() < max_ids && self.find_candidates().await? {}
-        let ids: Vec<DocId> = self
-            .candidates
-            .drain(..max_ids.min(self.candidates.len()))
-            .collect();
-        if ids.is_empty() {
+        let Some(ids) = self.next_ids(max_ids).await? else {
             return Ok(None);
-        }
+        };
         let (old, new) = future::try_join(self.old.get(&ids), self.new.get(&ids)).await?;
         let differences = ids
             .into_iter()
@@ -144,6 +139,13 @@ impl Diff {
             .zip(new)
             .map(|((id, old), new)| Difference { id, old, new });
         Ok(Some(differences.collect()))
+    }
+
+    /// Returns the next ids whose documents may differ, at most `max_ids`; `None` at the end. Errors: from the readers.
+    pub(super) async fn next_ids(&mut self, max_ids: usize) -> Result<Option<Vec<DocId>>> {
+        while self.candidates.len() < max_ids && self.find_candidates().await? {}
+        let n_ids = max_ids.min(self.candidates.len());
+        Ok((n_ids > 0).then(|| self.candidates.drain(..n_ids).collect()))
     }
 
     fn spans_restore(&self) -> bool {

@@ -3,4 +3,5 @@
 pub(super) mod diff;
 pub(super) mod documents;
 mod evolution;
+pub(super) mod revoked;
 pub(super) mod since;

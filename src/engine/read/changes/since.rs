@@ -12,6 +12,7 @@ use futures::FutureExt;
 use super::diff::{Diff, Difference};
 use super::documents::{Documents, ids_at_once};
 use super::evolution::{Evolution, complete_schema, selects_alike};
+use super::revoked::{RowFilter, id_filter, policy_filter};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::filter;
 use crate::namespace::{Namespace, ReportDue, View};
@@ -23,7 +24,6 @@ use crate::query::request::{
 use crate::read::bind::bind_off_loop;
 use crate::read::scan::policy;
 use crate::read::view::run_view;
-use crate::rows::raw;
 use crate::types::filter::Filter;
 use crate::types::system::Cutoffs;
 use crate::types::{DocId, NamespaceName, Timestamp, WalSeq, limits};
@@ -174,10 +174,6 @@ async fn earlier_view(
     Ok(Some(Arc::new(completed_view)))
 }
 
-fn policy_filter(request: &QueryRequest) -> Option<&Filter> {
-    request.policy.as_ref()?.filter.as_ref()
-}
-
 pub(in crate::read) fn check_request(request: &QueryRequest, old: &View, new: &View) -> Result<()> {
     let refuse = |reason: &str| Err(Error::invalid(format!("`since` {reason}")));
     if old.seq > new.seq {
@@ -197,6 +193,10 @@ pub(in crate::read) fn check_request(request: &QueryRequest, old: &View, new: &V
         return refuse("needs a query for rows, not aggregates");
     }
     match request.feed() {
+        // The rows that leave a ranking would tell how the versions rank that the key may no longer read.
+        None if policy_filter(request).is_some() => refuse(
+            "with `rank_by` or `search` is not available to a key with a filter: remove them for a change feed, or repeat the query without `since`",
+        ),
         Some(query) if query.offset > 0 || query.per.is_some() => {
             refuse("without `rank_by` pages by `cursor`: remove `offset` and `limit.per`")
         }
@@ -318,11 +318,14 @@ impl Comparison<'_> {
         selects_alike: bool,
     ) -> Result<Vec<Row>> {
         let request = self.request;
-        let is_filtered = query.filter.is_some() || policy_filter(request).is_some();
+        let row_filter = RowFilter::of(request, self.namespace, self.report);
+        let is_filtered = query.filter.is_some() || row_filter.is_some();
         let (mut old_ids, mut new_ids, mut unchanged_ids) =
             (Vec::new(), Vec::new(), BTreeSet::new());
         for Difference { id, old, new } in candidates {
-            if let (Some(old), Some(new)) = (&old, &new)
+            // A filtered reader gets every rewritten document, since an earlier page may have withheld the same values.
+            if row_filter.is_none()
+                && let (Some(old), Some(new)) = (&old, &new)
                 && self.evolution.is_same_document(old, new)
             {
                 // A hidden attribute or a schema change may still have moved it across a filter.
@@ -334,6 +337,21 @@ impl Comparison<'_> {
             old_ids.extend(old.map(|_| id.clone()));
             new_ids.extend(new.map(|_| id));
         }
+        // These leave whatever the query's filter, which must tell nothing about their values.
+        let mut revoked_ids = BTreeSet::new();
+        if let Some(row_filter) = row_filter {
+            let newest = row_filter.newest_documents().await?;
+            // If the schema changed back, no write would bring the withheld documents.
+            if !row_filter.selects_alike(&self.new.view, &newest.view) {
+                let reason = "an attribute of the key's filter has changed since the first page";
+                return Err(start_over_error(&self.namespace.name, reason));
+            }
+            let ids = [&old_ids[..], &new_ids[..]].concat();
+            let current_ids = row_filter.visible_ids(&newest, &ids).await?;
+            new_ids.retain(|id| current_ids.contains(id));
+            let lost_ids = Vec::from_iter(old_ids.extract_if(.., |id| !current_ids.contains(id)));
+            revoked_ids = row_filter.visible_ids(&self.old, &lost_ids).await?;
+        }
         if is_filtered && !old_ids.is_empty() {
             let earlier_request = only_ids(restrict_to_ids(request, query, &old_ids));
             old_ids = self
@@ -341,7 +359,7 @@ impl Comparison<'_> {
                 .await?
                 .concat();
         }
-        let mut old_ids: BTreeSet<DocId> = old_ids.into_iter().collect();
+        let mut old_ids: BTreeSet<DocId> = old_ids.into_iter().chain(revoked_ids).collect();
         let mut rows = Vec::new();
         if !new_ids.is_empty() {
             let result = self
@@ -410,14 +428,9 @@ impl Comparison<'_> {
 
 /// Restricts the query of a feed to some ids.
 fn restrict_to_ids(request: &QueryRequest, query: &Query, ids: &[DocId]) -> QueryRequest {
-    let id_filter = Filter::In {
-        attribute: "id".to_owned(),
-        values: ids.iter().map(raw::of_id).collect(),
-        negated: false,
-    };
     let query = Query {
         filter: Some(Filter::And(
-            [id_filter]
+            [id_filter(ids, false)]
                 .into_iter()
                 .chain(query.filter.clone())
                 .collect(),
