@@ -2,6 +2,7 @@
 
 mod indexes;
 mod receipts;
+mod undo;
 
 use serde_json::{Value, json};
 

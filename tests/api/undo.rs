@@ -273,7 +273,7 @@ async fn invalid_or_unretained_undo_range_reports_the_cause() {
     rig.refused(
         "POST",
         "undo",
-        json!({"since": {"snapshot": "s"}}),
+        json!({"since": {"snapshot": "s"}, "key": "ann"}),
         400,
         "was restored",
     )

@@ -30,6 +30,8 @@ pub struct CopyReport {
     pub rows: u64,
     /// The size of the files that were copied; 0 for a branch or a snapshot.
     pub copied_bytes: u64,
+    /// The position of the state that a restore in place has replaced. An undo since then brings it back.
+    pub replaced_seq: Option<WalSeq>,
 }
 
 impl CopyReport {
@@ -43,6 +45,17 @@ impl CopyReport {
                 .map(|segment| segment.live_rows())
                 .sum(),
             copied_bytes,
+            replaced_seq: None,
+        }
+    }
+
+    /// Reports a restore in place that was committed at `seq`.
+    fn for_restore(seq: WalSeq, checkpoint: &Checkpoint, copied_bytes: u64) -> Self {
+        Self {
+            seq,
+            rows: checkpoint.rows(),
+            copied_bytes,
+            replaced_seq: Some(WalSeq(seq.0 - 1)),
         }
     }
 }
@@ -129,11 +142,7 @@ pub(crate) async fn copy_over(
             Some(origin) => join_lineage(namespace, origin, commit).await?,
             None => commit.await?,
         };
-        Ok(CopyReport {
-            seq,
-            rows: checkpoint.rows(),
-            copied_bytes,
-        })
+        Ok(CopyReport::for_restore(seq, &checkpoint, copied_bytes))
     };
     let restoration = restoration.await;
     if restoration.is_err() {
@@ -192,11 +201,7 @@ pub(crate) async fn restore_snapshot(
         (!includes_erased).then_some(snapshot.seq),
     )
     .await?;
-    Ok(CopyReport {
-        seq,
-        rows: checkpoint.rows(),
-        copied_bytes: 0,
-    })
+    Ok(CopyReport::for_restore(seq, &checkpoint, 0))
 }
 
 /// Checks the quotas of a restore in place. A namespace that is above one may stay as large as it is.
@@ -270,6 +275,8 @@ async fn copy_files(
         });
         match transfer.run(shared, &capture, &*shared.bucket, false).await {
             Ok(()) => return Ok((checkpoint, transfer.copied_bytes())),
+            // No newer files can stand in for those of a past state.
+            Err(error) if matches!(source, Source::Past(..)) => return Err(error),
             Err(error) => restarts.allow_retry(error)?,
         }
         capture = source.capture(shared).await?;

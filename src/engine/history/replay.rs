@@ -372,6 +372,7 @@ pub(super) async fn view_with_later_starts(
 
 fn spans_restore(seq: WalSeq) -> Error {
     Error::invalid(format!(
-        "the namespace was restored, branched or copied at {seq}: expected `since` at or after that position"
+        "the namespace was restored, branched or copied at {seq}: expected `since` at or after that position. \
+         Only an undo without `key` and `until` takes back a restore"
     ))
 }

@@ -21,7 +21,7 @@ use crate::lsm::{BitmapLocation, Checkpoint, Deletions, SegmentId};
 use crate::maintain;
 use crate::maintain::erasure::{VectorIndexes, rewrite_before_checkpoint};
 use crate::namespace::{
-    EngineOptions, Namespace, NodeState, World, is_missing, not_found, open_log,
+    EngineOptions, Namespace, NodeState, View, World, is_missing, not_found, open_log,
 };
 use crate::segment::missing;
 use crate::store::{Bucket, Ownership, create_once, read_verified};
@@ -41,6 +41,8 @@ pub(crate) enum Source {
     Own(Arc<Namespace>),
     /// A namespace in another bucket, which is only read.
     Remote(Arc<dyn Bucket>, NamespaceName),
+    /// An earlier state of a namespace of this engine.
+    Past(Arc<Namespace>, Arc<View>),
     /// A backup, and the name of its namespace.
     Backup(Capture, NamespaceName),
 }
@@ -109,6 +111,7 @@ impl Source {
                 })
             }
             Self::Remote(bucket, name) => capture_remote(shared, bucket, name).await,
+            Self::Past(namespace, view) => capture_view(namespace, view, &shared.bucket).await,
             Self::Backup(capture, _) => Ok(capture.clone()),
         }
     }
@@ -139,7 +142,7 @@ pub(super) fn lost_file_error(key: &str) -> Error {
     Error::corrupted(format!("object `{key}` is missing")).with_fact(Fact::Object(key.into()))
 }
 
-/// Reads a namespace of another bucket. Its tail is sealed in memory, as a flush would.
+/// Reads a namespace of another bucket.
 async fn capture_remote(
     local_node: &NodeState,
     bucket: &Arc<dyn Bucket>,
@@ -170,12 +173,22 @@ async fn capture_remote(
     if view.state.life != Lifecycle::Live {
         return Err(not_found(name));
     }
+    capture_view(&namespace, &view, bucket).await
+}
+
+/// Captures a view whose files are in `bucket`. Its tail is sealed in memory, as a flush would.
+async fn capture_view(
+    namespace: &Arc<Namespace>,
+    view: &Arc<View>,
+    bucket: &Arc<dyn Bucket>,
+) -> Result<Capture> {
+    let id = namespace.id();
     let (mut checkpoint, mut files_in_memory) = (
         Checkpoint::of(&view.state, view.seq.next()).without_vector_indexes(),
         BTreeMap::new(),
     );
     for (deletes, segment_number) in namespace
-        .changed_segments(&view, view.seq)
+        .changed_segments(view, view.seq)
         .await?
         .into_iter()
         .zip(0..)
@@ -195,7 +208,7 @@ async fn capture_remote(
             };
         }
     }
-    let mut sealed_segments = maintain::seal_tail(&namespace, &view).zip(stream::iter(0..));
+    let mut sealed_segments = maintain::seal_tail(namespace, view).zip(stream::iter(0..));
     while let Some((sealed_tail, n)) = sealed_segments.next().await {
         let sealed_tail = sealed_tail?;
         let segment = maintain::describe_segment(

@@ -5,19 +5,24 @@
 
 use std::sync::Arc;
 
+use super::copy::copy_over;
 use super::fold::{Fold, PastUndo};
 use super::reader::PastReader;
 use super::receipts::void_receipts;
 use super::replay::{self, Replay, START_LISTINGS_MAX, Step, is_too_early};
+use super::source::Source;
 use super::survey::UndoScope;
 use super::{
     COMMIT_ATTEMPTS_MAX, COMMIT_BYTES_MAX, Commits, check_running, commit_cost_bytes,
     reserve_memory,
 };
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::lsm::state::Lifecycle;
 use crate::maintain;
-use crate::namespace::{Namespace, View, not_retained};
-use crate::query::request::Point;
+use crate::maintain::erasure::check_unerased;
+use crate::namespace::{Namespace, View, not_found, not_retained};
+use crate::query::request::{AsOf, Point};
 use crate::read;
 use crate::rows::derived::DerivedVectors;
 use crate::rows::fields::{fields_bytes, is_hidden, unembedded_texts};
@@ -89,6 +94,13 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
     }
     let mut newest_view = namespace.live_view().await?;
     maintain::check_writable(namespace, &newest_view.state)?;
+    if let (Some(since), None, None) = (&request.since, &request.key, &request.until) {
+        let mut position = namespace.position_of(since, &newest_view).await?;
+        position.seq = position.seq.max(WalSeq(1));
+        if position.seq < newest_view.state.reset_seq() {
+            return undo_restore(namespace, position, newest_view, request.dry_run).await;
+        }
+    }
     let mut until_seq = match &request.until {
         Some(until_point) => namespace
             .position_of(until_point, &newest_view)
@@ -115,6 +127,49 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
         }
     }
     Err(failure)
+}
+
+/// Takes back all writes after `since`, which include a restore, by restoring that state in turn.
+#[boxed]
+async fn undo_restore(
+    namespace: &Arc<Namespace>,
+    since: AsOf,
+    newest_view: Arc<View>,
+    is_dry_run: bool,
+) -> Result<UndoReport> {
+    let past_view = namespace
+        .view_as_of(since, Arc::clone(&newest_view))
+        .await?;
+    if past_view.state.life != Lifecycle::Live {
+        return Err(not_found(&namespace.name));
+    }
+    check_unerased(namespace, &newest_view.state, since.seq)
+        .map_err(|error| error.within("only a restore of the snapshot can take this back"))?;
+    let restoration = async {
+        let mut commits = Commits {
+            rows_upserted: namespace.footprint(&past_view).await?.rows,
+            rows_deleted: namespace.footprint(&newest_view).await?.rows,
+            ..Commits::default()
+        };
+        if !is_dry_run {
+            let source = Source::Past(Arc::clone(namespace), past_view);
+            let report = copy_over(namespace, &source, Some(since.seq)).await?;
+            commits.add(Commits::default(), Some(report.seq));
+        }
+        Ok(commits)
+    };
+    match restoration.await {
+        Ok(commits) => Ok(UndoReport {
+            seq: namespace.view().seq,
+            since: since.seq,
+            // Writes during the copy are replaced too.
+            until: (commits.last).map_or(newest_view.seq, |seq| WalSeq(seq.0 - 1)),
+            rows_matched: commits.rows_upserted,
+            commits,
+            ..UndoReport::default()
+        }),
+        Err(error) => Err(namespace.explain_past_read(error, since.seq).await),
+    }
 }
 
 /// Tries the start points of a view, earliest first.

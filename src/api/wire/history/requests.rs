@@ -314,6 +314,9 @@ pub struct RestoreReply {
     rows: u64,
     /// The size of the files copied; 0 for a snapshot.
     copied_bytes: u64,
+    /// After a restore in place, the body of an undo that brings the replaced state back within `retention.history`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undo: Option<serde_json::Value>,
     /// Milliseconds that the work took.
     duration_ms: u64,
 }
@@ -325,6 +328,7 @@ impl RestoreReply {
             seq: report.seq.0,
             rows: report.rows,
             copied_bytes: report.copied_bytes,
+            undo: (report.replaced_seq).map(|seq| serde_json::json!({"since": {"seq": seq.0}})),
             duration_ms,
         }
     }

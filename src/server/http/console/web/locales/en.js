@@ -225,7 +225,7 @@ export const messages = {
   restore: "Restore",
   "restore.asNew": "Restore as new namespace",
   "restore.confirm":
-    "Replace all documents and the schema of {namespace} with those of {name}? Undo cannot reverse this.",
+    "Replace all documents and the schema of {namespace} with those of {name}?",
   "restore.done": { one: "Restored {count} document.", other: "Restored {count} documents." },
   "restore.inPlace": "Replace {namespace} with it",
   "restore.target": "New namespace",
