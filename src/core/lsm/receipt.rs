@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::State;
-use super::entry::{Id16, KeyedRequest};
+use super::entry::{Entry, Id16, KeyedRequest, WriteEntry};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::WalSeq;
 
@@ -25,6 +25,20 @@ impl KeyedRequest {
             rows_remaining: false,
             bytes_written: 0,
         }
+    }
+}
+
+impl Entry {
+    /// A write that only records receipts.
+    pub fn of_receipts(batch: Id16, receipts: Vec<KeyedRequest>) -> Self {
+        Self::Write(WriteEntry {
+            batch,
+            keyed: receipts,
+            schema: None,
+            authors: Vec::new(),
+            load: None,
+            positions: Default::default(),
+        })
     }
 }
 
@@ -47,8 +61,18 @@ impl State {
         ))
     }
 
-    /// The positions and keys of the receipts that stand for their writes, newest first.
-    pub fn standing_receipts(&self) -> impl Iterator<Item = (WalSeq, Id16)> {
+    /// The receipts that a branch or copy of the documents at `seq` inherits, oldest first.
+    pub fn receipts_through(&self, seq: WalSeq) -> Vec<KeyedRequest> {
+        let receipts = self
+            .standing_receipts()
+            .filter(|(written, _)| *written <= seq);
+        let mut receipts = Vec::from_iter(receipts.map(|(_, receipt)| receipt.clone()));
+        receipts.reverse();
+        receipts
+    }
+
+    /// The receipts that stand for their writes, with their positions, newest first.
+    pub fn standing_receipts(&self) -> impl Iterator<Item = (WalSeq, &KeyedRequest)> {
         let mut seen_keys = BTreeSet::new();
         self.keyed
             .iter()
@@ -56,6 +80,6 @@ impl State {
             .filter(move |(seq, receipt)| {
                 seen_keys.insert(receipt.key) && self.check_receipt(*seq, receipt).is_ok()
             })
-            .map(|(seq, receipt)| (*seq, receipt.key))
+            .map(|(seq, receipt)| (*seq, receipt))
     }
 }

@@ -19,6 +19,7 @@ use super::registry::begin_log;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::record::{self, Genesis, NameRecord};
+use crate::lsm::entry::KeyedRequest;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Checkpoint, Entry, Parent, Snapshot, State, checkpoint, settings};
 use crate::maintain;
@@ -126,7 +127,8 @@ impl Catalog {
         for _ in 0..PIN_ATTEMPTS_MAX {
             let (vacancy, point) =
                 future::join(self.vacancy(target), branch_point(source, snapshot)).await;
-            let ((checkpoint, snapshot), vacancy) = (point?, vacancy?);
+            let (checkpoint, receipts, snapshot) = point?;
+            let vacancy = vacancy?;
             let footprint = source.checkpoint_footprint(&checkpoint, target).await?;
             self.shared
                 .quotas
@@ -143,7 +145,7 @@ impl Catalog {
             )
             .await;
             match (is_pinned, log) {
-                (Ok(true), Ok(log)) => return fork.publish(log).await,
+                (Ok(true), Ok(log)) => return fork.publish(log, receipts).await,
                 (Ok(false), Ok(_)) => fork.abandon().await,
                 (Err(error), _) | (_, Err(error)) => return Err(fork.fail(error).await),
             }
@@ -152,19 +154,22 @@ impl Catalog {
     }
 }
 
-/// The contents of a new branch, and the snapshot that holds them, if any.
+/// The contents of a new branch, the receipts of their writes, and the snapshot that holds them, if any.
 async fn branch_point(
     source: &Arc<Namespace>,
     snapshot: Option<&str>,
-) -> Result<(Checkpoint, Option<Snapshot>)> {
+) -> Result<(Checkpoint, Vec<KeyedRequest>, Option<Snapshot>)> {
     let Some(name) = snapshot else {
         let (checkpoint, state) = maintain::checkpoint(source).await?;
-        return Ok((checkpoint.for_branch_of(&state), None));
+        let receipts = state.receipts_through(checkpoint.seq);
+        return Ok((checkpoint.for_branch_of(&state), receipts, None));
     };
     let state = Arc::clone(&source.live_view().await?.state);
     let snapshot = snapshot_in(&state, &source.name, name)?;
-    let checkpoint = Checkpoint::of(&source.snapshot_state(snapshot).await?, snapshot.seq);
-    Ok((checkpoint.for_branch_of(&state), Some(snapshot)))
+    let snapshot_state = source.snapshot_state(snapshot).await?;
+    let checkpoint = Checkpoint::of(&snapshot_state, snapshot.seq);
+    let receipts = snapshot_state.receipts_through(snapshot.seq);
+    Ok((checkpoint.for_branch_of(&state), receipts, Some(snapshot)))
 }
 
 /// Pins the objects of a checkpoint. Returns whether they were still live once the pin was in place.
@@ -223,10 +228,10 @@ impl Fork {
         Ok(log)
     }
 
-    /// Binds the name, and returns the first state.
+    /// Binds the name, and returns the first state. The second slot records `receipts`, so that no retried write is applied again.
     ///
     /// Errors: `Conflict` if the name was taken meanwhile; `Unavailable`; `OutcomeUnknown` if the whole namespace may exist.
-    pub(crate) async fn publish(self, log: Log) -> Result<Arc<State>> {
+    pub(crate) async fn publish(self, log: Log, receipts: Vec<KeyedRequest>) -> Result<Arc<State>> {
         let (shared, id, first_state) = (
             Arc::clone(&self.catalog.shared),
             self.id,
@@ -257,9 +262,14 @@ impl Fork {
             log,
             0,
         );
-        let confirm = |batch| Entry::Configure {
-            batch,
-            settings: [].into(),
+        let confirm = |batch| {
+            // A write has no effect on a read-only namespace.
+            if receipts.is_empty() || first_state.settings().read_only {
+                let settings = [].into();
+                Entry::Configure { batch, settings }
+            } else {
+                Entry::of_receipts(batch, receipts.clone())
+            }
         };
         let confirmation =
             maintain::commit_in_lifecycle(&namespace, Lifecycle::Live, confirm).await;

@@ -73,7 +73,7 @@ pub(crate) async fn copy_to_new(
 ) -> Result<CopyReport> {
     let shared = &catalog.shared;
     let vacancy = catalog.vacancy(target).await?;
-    let capture = source.capture(shared).await?;
+    let mut capture = source.capture(shared).await?;
     let key = match encryption {
         Some(encryption) => encryption.key().cloned(),
         None => settings::encryption_key(&capture.checkpoint.config),
@@ -84,13 +84,18 @@ pub(crate) async fn copy_to_new(
             let heir = fork.id;
             put_marker(shared, target, ErasureMarker::Restore { heir, origin }).await?;
         }
-        let (checkpoint, copied_bytes) =
-            copy_files(shared, source, capture, Destination::New(target, fork.id)).await?;
+        let (checkpoint, copied_bytes) = copy_files(
+            shared,
+            source,
+            &mut capture,
+            Destination::New(target, fork.id),
+        )
+        .await?;
         Ok((fork.begin_log(&checkpoint, None).await?, copied_bytes))
     };
     match preparation.await {
         Ok((log, copied_bytes)) => {
-            let state = fork.publish(log).await?;
+            let state = fork.publish(log, capture.receipts).await?;
             Ok(CopyReport::for_new_namespace(&state, copied_bytes))
         }
         Err(error) => Err(fork.fail(error).await),
@@ -106,7 +111,7 @@ pub(crate) async fn copy_over(
     let shared = &namespace.shared;
     shared.options.check_checkpoints()?;
     maintain::check_writable(namespace, &namespace.live_view().await?.state)?;
-    let capture = source.capture(shared).await?;
+    let mut capture = source.capture(shared).await?;
     if let Some(key) = settings::encryption_key(&capture.checkpoint.config)
         && namespace.view().state.encryption_key().as_ref() != Some(&key)
     {
@@ -131,7 +136,7 @@ pub(crate) async fn copy_over(
         let (checkpoint, copied_bytes) = copy_files(
             shared,
             source,
-            capture,
+            &mut capture,
             Destination::Existing(namespace, claim),
         )
         .await?;
@@ -240,11 +245,12 @@ enum Destination<'a> {
     Existing(&'a Arc<Namespace>, WalSeq),
 }
 
-/// Copies the files of a source into a namespace. Returns their checkpoint there, and the bytes copied.
+/// Copies the files of a source into a namespace. Returns their checkpoint there, and the bytes copied. `capture` is
+/// renewed if the source replaces a file meanwhile.
 async fn copy_files(
     shared: &NodeState,
     source: &Source,
-    mut capture: Capture,
+    capture: &mut Capture,
     destination: Destination<'_>,
 ) -> Result<(Checkpoint, u64)> {
     let (mut transfer, mut restarts, mut file_numbers) =
@@ -273,12 +279,12 @@ async fn copy_files(
                 &file.path,
             )
         });
-        match transfer.run(shared, &capture, &*shared.bucket, false).await {
+        match transfer.run(shared, capture, &*shared.bucket, false).await {
             Ok(()) => return Ok((checkpoint, transfer.copied_bytes())),
             // No newer files can stand in for those of a past state.
             Err(error) if matches!(source, Source::Past(..)) => return Err(error),
             Err(error) => restarts.allow_retry(error)?,
         }
-        capture = source.capture(shared).await?;
+        *capture = source.capture(shared).await?;
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::lsm::Entry;
-use crate::lsm::entry::{KeyedRequest, WriteEntry};
+use crate::lsm::entry::KeyedRequest;
 use crate::maintain;
 use crate::namespace::{Namespace, not_retained};
 use crate::types::WalSeq;
@@ -36,15 +36,10 @@ pub(super) async fn void_receipts(
     }
     let void_commit = maintain::commit_with(namespace, |state, batch| {
         maintain::check_writable(namespace, state)?;
-        let void_requests = receipts.iter().map(|(_, key)| KeyedRequest::void(*key));
-        Ok(Some(Entry::Write(WriteEntry {
-            batch,
-            keyed: void_requests.collect(),
-            schema: None,
-            authors: Vec::new(),
-            load: None,
-            positions: Default::default(),
-        })))
+        let void_requests = receipts
+            .iter()
+            .map(|(_, receipt)| KeyedRequest::void(receipt.key));
+        Ok(Some(Entry::of_receipts(batch, void_requests.collect())))
     });
     void_commit.await.map(drop)
 }
@@ -73,6 +68,8 @@ async fn selected_writes(
             Entry::Flush { claim, .. } => {
                 awaits_receipt = claim.next() == seq && range.contains(&seq);
             }
+            // The receipts that a branch or copy has inherited, whose writes no undo reaches.
+            Entry::Write(_) if seq == view.state.reset_seq().next() && slot.effects.is_empty() => {}
             Entry::Write(write) => {
                 let is_receipt = slot.effects.is_empty() && std::mem::take(&mut awaits_receipt);
                 let is_author =

@@ -16,6 +16,7 @@ use crate::catalog::name::{self, NameBinding};
 use crate::error::{Error, Fact, Result};
 use crate::format::segment::object_ref;
 use crate::format::{corrupt, deletions, frame, path};
+use crate::lsm::entry::KeyedRequest;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{BitmapLocation, Checkpoint, Deletions, SegmentId};
 use crate::maintain;
@@ -52,6 +53,8 @@ pub(crate) enum Source {
 pub(crate) struct Capture {
     pub(super) namespace: NamespaceId,
     pub(super) checkpoint: Checkpoint,
+    /// The receipts of the writes in the checkpoint. A backup keeps none.
+    pub(super) receipts: Vec<KeyedRequest>,
     pub(super) bucket: Arc<dyn Bucket>,
     /// The files that hold an unflushed tail and exist only in memory.
     pub(super) files_in_memory: BTreeMap<String, Bytes>,
@@ -102,9 +105,10 @@ impl Source {
         match self {
             Self::Own(namespace) => {
                 rewrite_before_checkpoint(namespace, VectorIndexes::Omitted).await?;
-                let (checkpoint, _) = maintain::checkpoint(namespace).await?;
+                let (checkpoint, state) = maintain::checkpoint(namespace).await?;
                 Ok(Capture {
                     namespace: namespace.id(),
+                    receipts: state.receipts_through(checkpoint.seq),
                     checkpoint: checkpoint.without_vector_indexes(),
                     bucket: Arc::clone(&shared.bucket),
                     files_in_memory: BTreeMap::new(),
@@ -228,6 +232,7 @@ async fn capture_view(
     Ok(Capture {
         namespace: id,
         checkpoint,
+        receipts: view.state.receipts_through(view.seq),
         bucket: Arc::clone(bucket),
         files_in_memory,
     })

@@ -1,4 +1,4 @@
-//! Idempotency keys whose writes a restore or an undo has taken back.
+//! Idempotency keys in branches and copies, and after a restore or an undo has taken their writes back.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -13,7 +13,7 @@ use elacsym::types::{NamespaceName, WalSeq};
 use serde_json::{Value, json};
 
 use crate::branches::compact;
-use crate::rig::{Rig, WRITE};
+use crate::rig::{Rig, WRITE, ids};
 use crate::{request, send};
 
 async fn send_keyed(rig: &Rig, path: &str, key: &str, body: &str) -> (u16, Value) {
@@ -61,6 +61,57 @@ async fn idempotency_key_of_a_write_reverted_by_restore_or_undo_is_refused() {
             assert_eq!((status, &repeated["seq"]), (200, &written["seq"]));
             assert_eq!(rig.all_ids().await, [1, 2]);
         }
+    }
+}
+
+#[tokio::test]
+async fn branches_and_copies_inherit_the_idempotency_keys_of_the_writes_that_they_contain() {
+    let mut rig = Rig::new();
+    rig.write(json!({"upsert_rows": [{"id": 1}]})).await;
+    let write = |id: u64| json!({"upsert_rows": [{"id": id}]}).to_string();
+    send_keyed(&rig, WRITE, "early", &write(2)).await;
+    rig.ok("POST", "snapshots", json!({"name": "s"})).await;
+    send_keyed(&rig, WRITE, "late", &write(3)).await;
+    rig.ok("POST", "snapshots/s/restore", json!({"target": "old"}))
+        .await;
+    let post = async |rig: &Rig, path: &str, body: Value| {
+        let (status, _, answer) = send(&rig.app, request("POST", path, body.to_string())).await;
+        assert_eq!(status, 200, "{path}: {answer}");
+        answer
+    };
+    post(
+        &rig,
+        "/v2/namespaces/branch",
+        json!({"branch_from_namespace": "t"}),
+    )
+    .await;
+    post(
+        &rig,
+        "/v2/namespaces/copy",
+        json!({"copy_from_namespace": "branch"}),
+    )
+    .await;
+    let path = "/v2/namespaces/undone";
+    let branched = post(&rig, path, json!({"branch_from_namespace": "t"})).await;
+    post(&rig, path, json!({"upsert_rows": [{"id": 4}]})).await;
+    let undo = json!({"since": {"seq": branched["seq"]}});
+    post(&rig, "/v1/namespaces/undone/undo", undo).await;
+    rig.restart().await;
+    for (name, expected) in [
+        ("branch", vec![1]),
+        ("copy", vec![1]),
+        ("undone", vec![1]),
+        ("old", vec![1, 3]),
+    ] {
+        let path = format!("/v2/namespaces/{name}");
+        // A retry that was applied again would bring its document back.
+        post(&rig, &path, json!({"deletes": [2, 3]})).await;
+        for (key, id) in [("early", 2), ("late", 3)] {
+            assert_eq!(send_keyed(&rig, &path, key, &write(id)).await.0, 200);
+        }
+        let all = json!({"rank_by": ["id", "asc"], "limit": 9});
+        let found = post(&rig, &format!("{path}/query"), all).await;
+        assert_eq!(ids(&found), expected, "{name}");
     }
 }
 

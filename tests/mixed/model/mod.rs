@@ -216,9 +216,12 @@ impl Model {
             Action::Collect => own.doubt_loads(),
             Action::Flush | Action::Expire | Action::CompactOnly => {}
             Action::Branch { target } => {
-                model = model.with(target, created(&own.contents).branched_from(&own, false));
+                let branch = created(&own.contents).with_receipts_of(&own);
+                model = model.with(target, branch.branched_from(&own, false));
             }
-            Action::Copy { target } => model = model.with(target, created(&own.contents)),
+            Action::Copy { target } => {
+                model = model.with(target, created(&own.contents).with_receipts_of(&own));
+            }
             Action::Snapshot(label) => {
                 own.snapshots.insert(label.clone(), own.contents.clone());
             }

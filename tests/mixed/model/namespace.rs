@@ -77,6 +77,14 @@ impl Namespace {
         self.n_restores -= u32::from(keeps_attribute);
     }
 
+    /// Takes over the idempotency keys that are known to stand in the source of a branch or copy.
+    pub(super) fn with_receipts_of(mut self, source: &Self) -> Self {
+        self.receipts.clone_from(&source.receipts);
+        self.receipts
+            .retain(|_, (receipt, ..)| *receipt == Receipt::Valid);
+        self
+    }
+
     pub(super) fn doubt_receipts(&mut self) {
         for (receipt, ..) in self.receipts.values_mut() {
             *receipt = Receipt::Doubtful.max(*receipt);

@@ -211,6 +211,7 @@ impl Repository {
         Ok((
             backup,
             Capture {
+                receipts: Vec::new(),
                 namespace: backup.namespace,
                 checkpoint,
                 bucket: Arc::clone(&self.bucket),
