@@ -42,12 +42,21 @@ impl Parameters {
             .iter()
             .find(|(name, _)| !known_names.contains(&name.as_str()))
         {
+            Some((name, _)) if known_names.is_empty() => Err(Error::invalid(format!(
+                "parameters: expected none, found `{name}`: leave it out, or send the route's options in its JSON body"
+            ))),
             Some((name, _)) => Err(Error::invalid(format!(
                 "parameters: expected `{}`, found `{name}`",
                 known_names.join("` or `")
             ))),
             None => Ok(self),
         }
+    }
+
+    /// Leaves out the values of a name.
+    pub fn without(&self, unwanted_name: &str) -> Self {
+        let pairs = self.0.iter().filter(|(name, _)| name != unwanted_name);
+        pairs.cloned().collect()
     }
 
     /// Leaves out the empty values, which some clients send for absent ones.

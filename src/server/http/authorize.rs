@@ -1,4 +1,4 @@
-//! The middleware that authenticates a request and checks its route's permission, before the body is parsed or the store is read.
+//! The middleware that authenticates a request and checks its route's permission and parameters, before the body is parsed or the store is read.
 
 use axum::body::Body;
 use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request, State};
@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use elacsym_api::Caller;
+use elacsym_api::wire::parameters::Parameters;
 use futures::StreamExt;
 
 use super::error::Problem;
@@ -14,6 +15,7 @@ use super::extract::LogLabel;
 use super::headers::{bearer, check_headers};
 use super::permission::Permission;
 use super::routes::routes_of;
+use super::table::Route;
 use super::{AppState, browser};
 use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
@@ -26,6 +28,10 @@ pub(super) const ANONYMOUS_BYTES_MAX: u64 = 16 << 20;
 
 /// The permission for a request. Unknown paths need a key too, so that unauthenticated clients cannot probe for routes.
 pub(super) fn permission_of(request: &Request) -> Permission {
+    route_of(request).map_or(Permission::Key, |route| route.permission)
+}
+
+fn route_of(request: &Request) -> Option<&'static Route> {
     let routes = request
         .extensions()
         .get::<MatchedPath>()
@@ -35,10 +41,9 @@ pub(super) fn permission_of(request: &Request) -> Permission {
     } else {
         request.method()
     };
-    let route = routes
+    routes
         .iter()
-        .find(|route| route.method == method || route.permission == Permission::Public);
-    route.map_or(Permission::Key, |route| route.permission)
+        .find(|route| route.method == method || route.permission == Permission::Public)
 }
 
 pub(super) async fn authorize(
@@ -60,6 +65,7 @@ pub(super) async fn authorize(
     if permission == Permission::Public {
         return next_handler.run(request).await;
     }
+    let route = route_of(&request);
     let (mut parts, body) = request.into_parts();
     let caller = match state.authenticate(bearer(&parts.headers)).await {
         Ok(caller) => caller,
@@ -69,7 +75,12 @@ pub(super) async fn authorize(
         name.set(caller.name());
     }
     parts.extensions.insert(caller.clone());
-    let mut response = match admit(&caller, permission, &mut parts).await {
+    let mut admission = admit(&caller, permission, &mut parts).await;
+    if let Some(route) = route {
+        let Ok(parameters) = Parameters::from_request_parts(&mut parts, &state).await;
+        admission = admission.and_then(|()| route.check_parameters(&parameters));
+    }
+    let mut response = match admission {
         Ok(()) => next_handler.run(Request::from_parts(parts, body)).await,
         Err(error) => refuse(error, &parts.headers, body, state.settings().max_body_bytes).await,
     };

@@ -1,7 +1,7 @@
 //! The compatible data plane: each handler parses, calls the service once, encodes.
 
 use axum::Json;
-use axum::extract::{RawQuery, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use elacsym_api::wire::history::copy::{Fork, parse_branch, parse_copy};
@@ -27,6 +27,7 @@ use super::error::Reply;
 use super::extract::{StartTime, idempotency_text};
 use super::operations::Preferences;
 use super::stream::{self, WantsEvents, encode_messages, run_query};
+use super::table::OVERLOAD_PARAMETER;
 use super::writer::Writer;
 use super::{AppState, feed, history};
 use crate::engine::after_commit;
@@ -39,15 +40,14 @@ pub(super) async fn write(
     start_time: StartTime,
     tenant: Tenant,
     headers: HeaderMap,
-    RawQuery(parameters): RawQuery,
+    parameters: Parameters,
     payload: Payload,
 ) -> Reply {
     let key = idempotency_text(&headers)?;
     let ((body, key), _reservation) = payload
         .parse(move |bytes, meter| {
             // The clients' `branch_from` and `copy_from` may send the same bare body, and differ only in this parameter.
-            let mut parameters = parameters.iter().flat_map(|text| text.split('&'));
-            let body = match parameters.find_map(|pair| pair.strip_prefix("stainless_overload=")) {
+            let body = match parameters.text(OVERLOAD_PARAMETER) {
                 Some("branchFrom") => WriteBody::Fork(Fork::Branch(parse_branch(bytes, meter)?)),
                 Some("copyFrom") => WriteBody::Fork(Fork::Copy(parse_copy(bytes, meter)?)),
                 _ => parse_write(bytes, meter)?,
@@ -165,7 +165,7 @@ pub(super) async fn export(tenant: Tenant, parameters: Parameters) -> Reply {
 
 /// `DELETE /v2/namespaces/{ns}`; `?purge=true` deletes permanently.
 pub(super) async fn delete(tenant: Tenant, parameters: Parameters) -> Reply<Json<Status>> {
-    if parameters.only(&["purge"])?.flag("purge")? {
+    if parameters.flag("purge")? {
         tenant.purge().await?;
     } else {
         tenant.delete().await?;

@@ -117,7 +117,6 @@ async fn write(
         .parse(payload, move |body, meter| parse_document(body, meter, &id))
         .await?;
     path.tenant.resolve_ttl_field(&mut attributes).await?;
-    parameters.only(&[TTL_OPTION, "distance_metric"])?;
     let mut batch = path.write(kind, attributes);
     batch.ttl_seconds = parameters.seconds(TTL_OPTION)?.or(batch.ttl_seconds);
     batch.distance_metric = parameters

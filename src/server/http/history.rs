@@ -20,7 +20,7 @@ use super::body::charged_json;
 use super::error::Reply;
 use super::extract::{PathName, StartTime};
 use super::operations::{Preferences, hand_out, respond};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::query::request::Point;
 use crate::types::WalSeq;
 use crate::types::document::RawValue;
@@ -94,10 +94,8 @@ pub(super) async fn restore_snapshot(
     start_time: StartTime,
     tenant: Tenant,
     PathName(snapshot): PathName,
-    parameters: Parameters,
     payload: Payload,
 ) -> Reply<Json<RestoreReply>> {
-    refuse_parameters(&parameters)?;
     let (restore, _reservation) = payload.parse(parse_snapshot_restore).await?;
     let tenant = tenant.including_erased(restore.includes_erased);
     let report = tenant
@@ -113,10 +111,8 @@ pub(super) async fn restore_snapshot(
 pub(super) async fn create_backup(
     preferences: Preferences,
     tenant: Tenant,
-    parameters: Parameters,
     payload: Payload,
 ) -> Reply {
-    refuse_parameters(&parameters)?;
     let ((backup, url, is_full), _reservation) = payload.parse(parse_backup).await?;
     let operation = tenant.begin_backup(backup, url, is_full).await?;
     respond(&tenant, &operation, preferences.wait_ms).await
@@ -157,10 +153,8 @@ pub(super) async fn restore_backup(
     preferences: Preferences,
     tenant: Tenant,
     PathName(backup): PathName,
-    parameters: Parameters,
     payload: Payload,
 ) -> Reply {
-    refuse_parameters(&parameters)?;
     let (restore, _reservation) = payload.parse(parse_backup_restore).await?;
     let tenant = tenant.including_erased(restore.includes_erased);
     let operation = tenant
@@ -170,13 +164,7 @@ pub(super) async fn restore_backup(
 }
 
 /// `POST /v1/namespaces/{ns}/merge`.
-pub(super) async fn merge(
-    preferences: Preferences,
-    tenant: Tenant,
-    parameters: Parameters,
-    payload: Payload,
-) -> Reply {
-    refuse_parameters(&parameters)?;
+pub(super) async fn merge(preferences: Preferences, tenant: Tenant, payload: Payload) -> Reply {
     let ((merge, includes_erased), _reservation) = payload.parse(parse_merge).await?;
     let tenant = tenant.including_erased(includes_erased);
     let operation = tenant.begin_merge(merge).await?;
@@ -184,26 +172,14 @@ pub(super) async fn merge(
 }
 
 /// `POST /v1/namespaces/{ns}/undo`.
-pub(super) async fn undo(
-    preferences: Preferences,
-    tenant: Tenant,
-    parameters: Parameters,
-    payload: Payload,
-) -> Reply {
-    refuse_parameters(&parameters)?;
+pub(super) async fn undo(preferences: Preferences, tenant: Tenant, payload: Payload) -> Reply {
     let (undo, _reservation) = payload.parse(parse_undo).await?;
     let operation = tenant.begin_undo(undo).await?;
     respond(&tenant, &operation, preferences.wait_ms).await
 }
 
 /// `POST /v1/namespaces/{ns}/erase`.
-pub(super) async fn erase(
-    preferences: Preferences,
-    tenant: Tenant,
-    parameters: Parameters,
-    payload: Payload,
-) -> Reply {
-    refuse_parameters(&parameters)?;
+pub(super) async fn erase(preferences: Preferences, tenant: Tenant, payload: Payload) -> Reply {
     let (erasure, _reservation) = payload.parse(parse_erasure).await?;
     let operation = tenant.begin_erasure(erasure).await?;
     respond(&tenant, &operation, preferences.wait_ms).await
@@ -230,14 +206,4 @@ fn destination(parameters: &Parameters) -> Result<Option<&str>> {
     Ok(parameters
         .only(&["destination_url"])?
         .text("destination_url"))
-}
-
-/// An ignored `?target=` or `?dry_run=` would overwrite documents.
-fn refuse_parameters(parameters: &Parameters) -> Result<()> {
-    match parameters.pairs().last() {
-        Some((name, _)) => Err(Error::invalid(format!(
-            "parameter `{name}`: expected the options in the JSON body"
-        ))),
-        None => Ok(()),
-    }
 }

@@ -40,7 +40,6 @@ pub(super) async fn flush(
 
 /// `POST /v1/namespaces/{ns}/compact`: starts a compaction, or a rewrite for Iceberg readers, and waits up to `wait_ms` for it.
 pub(super) async fn compact(tenant: Tenant, parameters: Parameters) -> Reply {
-    parameters.only(&["if_needed", "purge_soft_deleted", "rewrite", "wait_ms"])?;
     let options = CompactionOptions {
         if_needed: parameters.flag("if_needed")?,
         purge_soft_deleted: parameters.flag("purge_soft_deleted")?,

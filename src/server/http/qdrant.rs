@@ -7,6 +7,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use axum::{Json, Router};
+use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::{Action, Caller, Payload, Service, Tenant};
 use elacsym_qdrant::{self as qdrant, Form, Matrix, Operation, Reply as Results, UpdateKind};
 use serde_json::{Value, json};
@@ -26,6 +27,9 @@ const SERVER: &str = concat!("elacsym/", env!("CARGO_PKG_VERSION"));
 
 /// The path below which the server's own port has these routes too, for programs that know only that port.
 pub(crate) const PREFIX: &str = "/qdrant";
+
+/// The query parameters of a request that changes data. Only `wait` has an effect, and the others change no result.
+const CHANGE_PARAMETERS: [&str; 4] = ["wait", "ordering", "timeout", "consistency"];
 
 /// The work behind a route.
 #[derive(Debug, Clone, Copy)]
@@ -236,7 +240,15 @@ impl Exchange<'_> {
             Ok(caller) => caller,
             Err(error) => return refuse(error, &parts.headers, body, ANONYMOUS_BYTES_MAX).await,
         };
-        let mut response = match self.admit(&caller, endpoint, &mut parts).await {
+        let admission = self.admit(&caller, endpoint, &mut parts).await;
+        let admission = admission.and_then(|admitted| {
+            if matches!(endpoint, Endpoint::Call(_)) && self.permission.exceeds_reading() {
+                let query = parts.uri.query().unwrap_or_default();
+                Parameters::from_query(query).only(&CHANGE_PARAMETERS)?;
+            }
+            Ok(admitted)
+        });
+        let mut response = match admission {
             Ok((tenant, item)) => self
                 .call(
                     caller.clone(),

@@ -98,13 +98,28 @@ pub(super) fn router() -> Router<AppState> {
         .method_not_allowed_fallback(unserved::wrong_method)
 }
 
+/// Collects the names of the calls `.query(name, schema)` in a row.
+macro_rules! parameter_names {
+    ([$($names:tt)*]) => {
+        &[$($names),*]
+    };
+    ([$($names:tt)*] . query($name:tt, $($schema:tt)+) $($rest:tt)*) => {
+        parameter_names!([$($names)* $name] $($rest)*)
+    };
+    ([$($names:tt)*] $other:tt $($rest:tt)*) => {
+        parameter_names!([$($names)*] $($rest)*)
+    };
+}
+
 /// Adds rows of the form `METHOD PATH, permission, handler, "operation id", "summary" { schemas }`.
 ///
 /// The schemas are calls on an operation of `openapi/builder.rs`. Only tests compile them, so the binary needs no schema generator.
+/// A route that changes data accepts only the query parameters that they name.
 macro_rules! add_routes {
     ($table:ident; $($method:ident $path:ident, $permission:expr, $handler:expr, $id:literal, $summary:literal { $($schemas:tt)+ })+) => {
         $(
             $table.add(Method::$method, $path, $permission, $handler);
+            $table.name_last_parameters(parameter_names!([] $($schemas)+));
             #[cfg(test)]
             $table.describe_last(Description {
                 id: $id,

@@ -4,11 +4,16 @@ use axum::Router;
 use axum::handler::Handler;
 use axum::http::Method;
 use axum::routing::{MethodFilter, on};
+use elacsym_api::wire::parameters::Parameters;
 
 use super::AppState;
 #[cfg(test)]
 use super::openapi::builder::Description;
 use super::permission::Permission;
+use crate::error::Result;
+
+/// The parameter by which turbopuffer's clients tell apart their methods on one route.
+pub(super) const OVERLOAD_PARAMETER: &str = "stainless_overload";
 
 /// A method on a path, and the permission that it needs.
 #[derive(Debug, Clone)]
@@ -18,9 +23,23 @@ pub struct Route {
     /// The path pattern.
     pub path: &'static str,
     pub(super) permission: Permission,
+    /// The names of the query parameters.
+    parameter_names: &'static [&'static str],
     /// The entry in the OpenAPI document, which the routes of the console lack.
     #[cfg(test)]
     pub(super) description: Option<Description>,
+}
+
+impl Route {
+    /// Refuses the parameters that a change would ignore, such as `dry_run`. Errors: `InvalidRequest`.
+    pub(super) fn check_parameters(&self, parameters: &Parameters) -> Result<()> {
+        if self.method == Method::GET || !self.permission.exceeds_reading() {
+            return Ok(());
+        }
+        let options = parameters.without(OVERLOAD_PARAMETER);
+        options.only(self.parameter_names)?;
+        Ok(())
+    }
 }
 
 /// A router under construction, and the list of its routes.
@@ -44,9 +63,15 @@ impl Table {
             method,
             path,
             permission,
+            parameter_names: &[],
             #[cfg(test)]
             description: None,
         });
+    }
+
+    pub(super) fn name_last_parameters(&mut self, names: &'static [&'static str]) {
+        let route = self.routes.last_mut().expect("a route was just added");
+        route.parameter_names = names;
     }
 
     #[cfg(test)]

@@ -291,6 +291,33 @@ async fn every_route_enforces_the_access_matrix_for_each_role_and_tenant_status(
 }
 
 #[tokio::test]
+async fn every_route_that_changes_anything_refuses_an_unknown_parameter() {
+    let server = Server::new().await;
+    server.write(upsert([1, 2])).await.ok();
+    let changes = routes()
+        .iter()
+        .filter(|route| route.method != "GET" && rule(route).0 >= Level::Writer);
+    for route in changes {
+        let (path, body) = request_for(route, "t");
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let path = format!("{path}{separator}preview=true");
+        let reply = server.call(OPERATOR, route.method.as_str(), &path, body);
+        reply.await.refused(400, "found `preview`");
+    }
+    for (parameter, status, n_rows) in [
+        ("dry_run=true", 400, 2),
+        ("ttl_seconds=60", 400, 2),
+        ("stainless_overload=write", 200, 0),
+    ] {
+        let path = format!("/v2/namespaces/t?{parameter}");
+        let deletion = json!({"delete_by_filter": ["n", "Gt", 0]});
+        let reply = server.call(OPERATOR, "POST", &path, deletion).await;
+        assert_eq!(reply.status, status, "{}", reply.text);
+        assert_eq!(server.rig.all_ids().await.len(), n_rows, "{parameter}");
+    }
+}
+
+#[tokio::test]
 async fn second_namespace_of_a_request_needs_its_own_scope_and_status() {
     let server = Server::new().await;
     for name in ["mine", "theirs", "my-frozen"] {

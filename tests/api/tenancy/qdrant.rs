@@ -185,3 +185,18 @@ async fn upsert_of_thousands_of_points_with_small_nested_payloads_is_accepted() 
     let reply = send(&server, "POST", "/points/count", json!({})).await;
     assert_eq!(reply.ok()["result"]["count"], 8_000);
 }
+
+#[tokio::test]
+async fn change_with_a_parameter_that_qdrant_lacks_is_refused() {
+    let server = collection(json!({"tier": "enterprise"})).await;
+    for (parameters, status, count) in [
+        ("wait=true&dry_run=true", 400, 100),
+        ("wait=true&ordering=weak&timeout=5", 200, 99),
+    ] {
+        let path = format!("/points/delete?{parameters}");
+        let reply = send(&server, "POST", &path, json!({"points": [1]})).await;
+        assert_eq!(reply.status, status, "{}", reply.text);
+        let reply = send(&server, "POST", "/points/count", json!({})).await;
+        assert_eq!(reply.ok()["result"]["count"], count);
+    }
+}
