@@ -63,7 +63,8 @@ class Cluster(contextlib.ExitStack):
 
     def start(self, number: int) -> Server:
         link = {"fleet.advertise_port": str(self.links[number].port)} if self.links else {}
-        server = Server(self.binary, self.url, self.settings | link, self.ports[number])
+        behind_proxy = {"server.allowed_hosts": "*"}
+        server = Server(self.binary, self.url, self.settings | link | behind_proxy, self.ports[number])
         return self.enter_context(server)
 
     def wait_until_connected(self) -> None:

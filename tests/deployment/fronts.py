@@ -10,6 +10,8 @@ import grpc
 from processes import ROOT, eventually, free_address, http
 
 HAPROXY_CONFIG = ROOT / "deploy/haproxy/haproxy.cfg"
+# Lets a server without API keys answer through a proxy.
+BEHIND_PROXY = {"ELACSYM_SERVER__ALLOWED_HOSTS": "*"}
 TYPE_A = 1
 
 

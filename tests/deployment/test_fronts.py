@@ -7,8 +7,9 @@ import ssl
 from contextlib import ExitStack, closing
 from http.client import HTTPConnection, HTTPSConnection
 
+import grpc
 import pytest
-from fronts import HAPROXY_CONFIG, HAProxy, grpc_is_serving
+from fronts import BEHIND_PROXY, HAPROXY_CONFIG, HAProxy, grpc_is_serving
 from processes import ROOT, eventually, free_address, http
 from proxy import Proxy, Request
 
@@ -17,8 +18,13 @@ BY_ID = {"rank_by": ["id", "asc"], "limit": 10}
 
 
 @pytest.fixture
-def servers(processes):
-    started = [processes.serve({"ELACSYM_SERVER__GRPC": "0"}) for _ in range(3)]
+def settings():
+    return BEHIND_PROXY
+
+
+@pytest.fixture
+def servers(processes, settings):
+    started = [processes.serve({"ELACSYM_SERVER__GRPC": "0"} | settings) for _ in range(3)]
     return {server.url.removeprefix("http://"): server for server in started}
 
 
@@ -129,13 +135,13 @@ def test_haproxy_names_its_missing_variables(processes, dns):
     assert "set POOL_NAME" in processes.run(["haproxy", "-c", "-f", HAPROXY_CONFIG], {"NAMESERVER": dns.address}, 1)
 
 
-def start_nginx(processes, haproxy):
-    """Puts nginx before HAProxy, and returns a maker of connections to it."""
+def start_nginx(processes, url, grpc_target):
+    """Puts nginx before HAProxy or a server, and returns a maker of connections to it."""
     options = "req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
     processes.run(["openssl", *options.split(), "-keyout", "key.pem", "-out", "cert.pem"])
     address = free_address()
     block = NGINX_CONFIG.replace("listen 443", f"listen {address}").replace("/etc/nginx/tls", str(processes.folder))
-    block = block.replace("http://127.0.0.1:3000", haproxy.url).replace("127.0.0.1:50051", haproxy.grpc)
+    block = block.replace("http://127.0.0.1:3000", url).replace("127.0.0.1:50051", grpc_target)
     folders = "".join(f"{name}_temp_path {name};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     start = "user root; daemon off; master_process off; pid nginx.pid; events {}"
     (processes.folder / "nginx.conf").write_text(f"{start} http {{ access_log off; {folders} {block} }}")
@@ -149,7 +155,7 @@ def connect(request, processes, haproxy):
     def directly():
         return HTTPConnection(haproxy.address, timeout=30)
 
-    connect = start_nginx(processes, haproxy) if request.param == "nginx" else directly
+    connect = start_nginx(processes, haproxy.url, haproxy.grpc) if request.param == "nginx" else directly
     eventually(lambda: send(connect, "GET", "/ready")[0] == 200)
     return connect
 
@@ -171,6 +177,17 @@ def test_front_refuses_the_calls_between_servers(connect, signature, haproxy):
         assert status == 403 and signature in page
     assert haproxy.requests() == before
     assert send(connect, "POST", "/v2/namespaces/internal", '{"upsert_rows": [{"id": 1}]}')[0] == 200
+
+
+@pytest.mark.parametrize("settings", [{}])
+def test_server_without_keys_refuses_what_either_front_passes_on(processes, haproxy, servers):
+    assert haproxy.write("books") == 403
+    with pytest.raises(grpc.RpcError, match="from a proxy"):
+        grpc_is_serving(haproxy.grpc)
+    server = next(iter(servers.values()))
+    connect = start_nginx(processes, server.url, grpc_address(server))
+    status, text = eventually(lambda: send(connect, "GET", "/v1/admin/keys"))
+    assert status == 403 and "from a proxy" in text
 
 
 def test_front_passes_bulk_loads_feeds_and_websockets(connect, haproxy):

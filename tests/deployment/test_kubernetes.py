@@ -8,7 +8,7 @@ import tomllib
 import pytest
 import yaml
 from cluster import Cluster
-from fronts import HAProxy, grpc_is_serving
+from fronts import BEHIND_PROXY, HAProxy, grpc_is_serving
 from processes import BINARY, ROOT, Processes, Server, free_address, http
 
 CHART, MANIFESTS = ROOT / "deploy/helm/elacsym", ROOT / "deploy/kubernetes"
@@ -237,7 +237,7 @@ def test_charts_haproxy_follows_the_pods_of_the_headless_service(processes, dns)
     # Pods differ in their addresses, and share their ports.
     hosts, (port, grpc_port) = ["127.0.0.2", "127.0.0.3", "127.0.0.4"], (free_address().split(":")[1] for _ in range(2))
     for host in hosts:
-        Server(processes.start([BINARY, "serve", "--listen", f"{host}:{port}", "--grpc-port", grpc_port]))
+        Server(processes.start([BINARY, "serve", "--listen", f"{host}:{port}", "--grpc-port", grpc_port], BEHIND_PROXY))
     variables = variables_of(deployment) | {"POOL_HTTP_PORT": port, "POOL_GRPC_PORT": grpc_port}
     for name, number in ports_of(deployment).items():
         assert variables[f"{name.upper()}_BIND"] == f":{number}"

@@ -21,7 +21,7 @@ use super::status;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::http::{
     NO_ROUTE, Observation, Permission, Problem, RouteKind, bearer, byte_stream, check_headers,
-    report_stream_error,
+    check_proxy, report_stream_error,
 };
 use crate::runtime::clock::within_ms;
 
@@ -153,6 +153,7 @@ async fn run(
     deadline_ms: u64,
 ) -> Result<Response> {
     check_headers(request.headers())?;
+    check_proxy(service, &request)?;
     let Some(method) = method else {
         let message = format!(
             "no such method: `{:.200}`; reflection lists them",

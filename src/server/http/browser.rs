@@ -1,4 +1,4 @@
-//! The rules for requests from web pages: allowed origins and hosts, and CORS.
+//! The rules for requests from web pages and proxies: allowed origins and hosts, and CORS.
 //!
 //! A browser adds no key by itself, so a key is proof enough. A server without keys has only the headers that a page cannot
 //! forge: `Origin` and `Sec-Fetch-Site` against requests from other sites, and `Host` against DNS rebinding.
@@ -10,16 +10,27 @@ use axum::http::header::{self, AsHeaderName};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use elacsym_api::Service;
 
 use super::AppState;
 use super::paths::MCP;
 use super::permission::Permission;
+use crate::access::forbidden;
 use crate::config::ServerSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
 
 /// The WebSocket subprotocol that the server selects, and the start of the one that carries a credential.
 pub(super) const SUBPROTOCOL: &str = "elacsym";
 const BEARER_SUBPROTOCOL: &str = "bearer.";
+
+/// The headers that proxies add to a request.
+const PROXY_HEADERS: [&str; 5] = [
+    "forwarded",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-proto",
+    "x-real-ip",
+];
 
 const FETCH_SITE: &str = "sec-fetch-site";
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE";
@@ -33,8 +44,38 @@ fn header_text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
         .map(|value| value.to_str().unwrap_or_default())
 }
 
-/// Refuses a request that a foreign page may have sent. Errors: `PermissionDenied`, naming the setting.
+/// The host of a request, with its port. HTTP/2 has it in the URI, and a call within the process has none.
+fn host_of(request: &Request) -> Option<&str> {
+    let authority = request
+        .uri()
+        .authority()
+        .map(|authority| authority.as_str());
+    authority.or(header_text(request.headers(), header::HOST))
+}
+
+/// Refuses a request that a proxy passed to a server without keys, unless the settings list its host. The loopback address is that
+/// server's only protection. Errors: `PermissionDenied`, naming the settings.
+pub(crate) fn check_proxy(service: &Service, request: &Request) -> Result<()> {
+    if !service.is_open() {
+        return Ok(());
+    }
+    let is_present = |name: &&str| request.headers().contains_key(*name);
+    let Some(proxy_header) = PROXY_HEADERS.into_iter().find(is_present) else {
+        return Ok(());
+    };
+    let host = host_name(host_of(request).unwrap_or_default());
+    if is_listed_host(service.settings(), host) {
+        return Ok(());
+    }
+    Err(forbidden(format!(
+        "a server without API keys refuses requests from a proxy, found the header `{proxy_header}`: require keys with \
+         `auth.key_digests`, or add `{host:.200}` to `server.allowed_hosts` to give every client of the proxy an operator's rights"
+    )))
+}
+
+/// Refuses a request that a foreign page may have sent, and as [`check_proxy`]. Errors: `PermissionDenied`, naming the setting.
 pub(super) fn check(state: &AppState, request: &Request, permission: Permission) -> Result<()> {
+    check_proxy(&state.0, request)?;
     let (headers, is_open) = (request.headers(), state.is_open());
     // Browsers keep pages from reading other responses, and from sending `Authorization` unasked, but not from WebSockets.
     // MCP demands the check of every server.
@@ -45,12 +86,7 @@ pub(super) fn check(state: &AppState, request: &Request, permission: Permission)
     {
         return Ok(());
     }
-    // HTTP/2 has the host in the URI. A call within the process has none.
-    let authority = request
-        .uri()
-        .authority()
-        .map(|authority| authority.as_str());
-    let host = authority.or(header_text(headers, header::HOST));
+    let host = host_of(request);
     if let Some(host) = host.filter(|host| is_open && !is_allowed_host(state.settings(), host)) {
         return Err(refusal(format!(
             "a server without API keys answers only at `localhost` and IP addresses, found the host `{host:.200}`: add its name to \
@@ -88,29 +124,37 @@ fn refusal(message: String) -> Error {
     Error::new(ErrorKind::PermissionDenied, Code::CrossOrigin, message)
 }
 
-/// Whether DNS cannot give this host to a foreign page, or the settings trust it. The port is ignored: tunnels change it.
-fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
+/// A host without its port, which tunnels change.
+fn host_name(host: &str) -> &str {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
-    let name = name.trim_end_matches('.');
-    let bracketed_address = name
-        .strip_prefix('[')
-        .and_then(|after_bracket| after_bracket.strip_suffix(']'));
-    let is_listed = |allowed_host: &String| {
+    name.trim_end_matches('.')
+}
+
+fn is_listed_host(settings: &ServerSettings, name: &str) -> bool {
+    settings.allowed_hosts.iter().any(|allowed_host| {
         allowed_host == "*"
             || allowed_host
                 .trim_end_matches('.')
                 .eq_ignore_ascii_case(name)
-    };
+    })
+}
+
+/// Whether DNS cannot give this host to a foreign page, or the settings trust it.
+fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
+    let name = host_name(host);
+    let bracketed_address = name
+        .strip_prefix('[')
+        .and_then(|after_bracket| after_bracket.strip_suffix(']'));
     name.parse::<Ipv4Addr>().is_ok()
         || bracketed_address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
         || name
             .rsplit('.')
             .next()
             .is_some_and(|last_label| last_label.eq_ignore_ascii_case("localhost"))
-        || settings.allowed_hosts.iter().any(is_listed)
+        || is_listed_host(settings, name)
 }
 
 fn is_allowed_origin(settings: &ServerSettings, origin: &str) -> bool {

@@ -71,6 +71,7 @@ pub(crate) use self::headers::api_key;
 #[cfg(feature = "grpc")]
 pub(crate) use self::{
     body::byte_stream,
+    browser::check_proxy,
     error::Problem,
     extract::{LogLabel, StartTime, idempotency_text},
     headers::{bearer, check_headers},

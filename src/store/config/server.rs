@@ -40,7 +40,7 @@ pub struct ServerSettings {
     /// Origins whose pages may call the API from a browser, or `*`. Default none: only the server's own pages.
     pub allowed_origins: Vec<String>,
     /// Host names at which a server without keys answers, or `*`. Default none: only `localhost` and IP addresses, which no
-    /// foreign page can make its own through DNS.
+    /// foreign page can make its own through DNS, and no request from a proxy.
     pub allowed_hosts: Vec<String>,
     /// Whether HTTP is served. Default yes.
     pub http: bool,

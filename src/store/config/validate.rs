@@ -199,7 +199,10 @@ fn check_browsers(settings: &Settings, problems: &mut Vec<String>) {
     }
     for host in &settings.server.allowed_hosts {
         let is_host_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if host != "*" && (host.is_empty() || !host.bytes().all(is_host_byte)) {
+        let is_ipv6 = (host.strip_prefix('['))
+            .and_then(|rest| rest.strip_suffix(']'))
+            .is_some_and(|address| address.parse::<std::net::Ipv6Addr>().is_ok());
+        if host != "*" && !is_ipv6 && (host.is_empty() || !host.bytes().all(is_host_byte)) {
             problems.push(format!(
                 "`server.allowed_hosts`: expected a name such as `search.internal`, without a scheme or port, found `{host}`"
             ));

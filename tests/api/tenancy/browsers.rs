@@ -4,7 +4,7 @@ use elacsym::config::{self, Settings};
 use elacsym::http::routes;
 use serde_json::{Value, json};
 
-use super::{OPERATOR, Reply, Server, all_rows, request_as, upsert};
+use super::{KEYS, OPERATOR, Reply, Server, all_rows, request_as, upsert};
 use crate::rig::{QUERY, Rig, WRITE};
 use crate::streams::{connect, converse, serving};
 
@@ -94,6 +94,68 @@ async fn open_server_refuses_foreign_origins_and_hosts_without_store_requests() 
         }
     }
     assert_eq!((server.rig.store.snapshot() - before).requests(), 0);
+}
+
+#[tokio::test]
+async fn open_server_refuses_requests_from_a_proxy_unless_their_host_is_listed() {
+    let open =
+        open_server(|settings| settings.server.allowed_hosts = vec!["search.internal".into()])
+            .await;
+    let closed = Server::new().await;
+    for proxy_header in [
+        ("forwarded", "for=192.0.2.1"),
+        ("x-forwarded-for", "192.0.2.1"),
+        ("x-real-ip", "192.0.2.1"),
+    ] {
+        for path in [KEYS, "/health"] {
+            send(&open, ("GET", path), &[LOCAL, proxy_header], Value::Null)
+                .await
+                .refused(403, "add `127.0.0.1` to `server.allowed_hosts`");
+        }
+        for (server, header) in [
+            (&open, ("host", "search.internal:8443")),
+            (&closed, ("authorization", "Bearer secret")),
+        ] {
+            let headers = [header, proxy_header];
+            send(server, ("GET", KEYS), &headers, Value::Null)
+                .await
+                .ok();
+        }
+    }
+}
+
+#[cfg(feature = "qdrant")]
+#[tokio::test]
+async fn open_server_refuses_requests_from_a_proxy_on_its_other_ports() {
+    use axum::http::{HeaderValue, Version};
+    use elacsym::{grpc, http};
+
+    let mut server = Server::on(Rig::new(), Settings::default()).await;
+    let parts = crate::state_over(server.rig.engine.clone(), &server.settings);
+    let service = elacsym_api::Service::new(parts);
+    let proxy_header = ("x-forwarded-for", "192.0.2.1");
+    server.app = http::qdrant::router(service.clone());
+    for (headers, status) in [(&[LOCAL][..], 200), (&[LOCAL, proxy_header][..], 403)] {
+        let reply = send(&server, ("GET", "/collections"), headers, Value::Null).await;
+        assert_eq!(reply.status, status, "{}", reply.text);
+    }
+    for (router, path) in [
+        (
+            grpc::router(service.clone()),
+            "/elacsym.v1.AdminService/ListKeys",
+        ),
+        (grpc::qdrant::router(service), "/qdrant.Collections/List"),
+    ] {
+        server.app = router;
+        let mut request = request_as("", "POST", path, Value::Null);
+        *request.version_mut() = Version::HTTP_2;
+        for (name, value) in [("content-type", "application/grpc"), proxy_header] {
+            let value = HeaderValue::from_static(value);
+            request.headers_mut().insert(name, value);
+        }
+        // The code of `PERMISSION_DENIED`.
+        assert_eq!(server.send(request).await.headers["grpc-status"], "7");
+    }
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use super::frames::{self, Frames};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::http::qdrant::classify;
 use crate::http::{
-    NO_ROUTE, Observation, Permission, RouteKind, api_key, byte_stream, check_headers,
+    NO_ROUTE, Observation, Permission, RouteKind, api_key, byte_stream, check_headers, check_proxy,
 };
 
 const HEALTH_CHECK: &str = "/qdrant.Qdrant/HealthCheck";
@@ -96,6 +96,7 @@ async fn run(
     observation: &Observation<'_>,
 ) -> Result<Response> {
     check_headers(request.headers())?;
+    check_proxy(service, &request)?;
     let start_us = service.clock().monotonic_us();
     let (parts, body) = request.into_parts();
     let (request_type, reply_type) = schema::method(parts.uri.path()).ok_or_else(|| {
