@@ -112,6 +112,33 @@ impl Authenticator {
         self.log.commit((actor, "revoke_key"), revoke).await
     }
 
+    /// Removes a namespace from the keys that name it exactly, and revokes those that name nothing else. Errors: as `create_key`.
+    pub(crate) async fn withdraw_access(&self, actor: &str, namespace: &str) -> Result<()> {
+        self.log.refresh().await?;
+        let names: Vec<String> = self.log.read(|directory| {
+            directory
+                .keys(None)
+                .filter(|key| key.namespaces.iter().any(|pattern| pattern == namespace))
+                .map(|key| key.name.clone())
+                .collect()
+        });
+        for name in names {
+            let withdraw = |directory: &Directory, _| {
+                let mut key = self.find_stored_key(directory, &name)?.clone();
+                key.namespaces.retain(|pattern| pattern != namespace);
+                if key.namespaces.is_empty() {
+                    return Ok((AccessChange::RemoveKey(key.name), ()));
+                }
+                Ok((AccessChange::PutKey(key), ()))
+            };
+            match self.log.commit((actor, "withdraw_access"), withdraw).await {
+                Err(error) if error.code() == Code::KeyNotFound => {}
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a stored key. Errors: `NotFound`; as [`super::AccessLog::refresh`].
     pub async fn key(&self, name: &str) -> Result<ApiKey> {
         self.log.refresh().await?;

@@ -162,7 +162,8 @@ impl Tenancy {
         self.update((actor, "set_status"), id, apply_status).await
     }
 
-    /// Deletes a namespace permanently, with its record and its usage. Only an operator can create it again.
+    /// Deletes a namespace permanently, with its record, its usage and the access of the keys that name it. Only an operator can
+    /// create it again.
     ///
     /// Errors: `NotFound`; as `create`.
     pub async fn delete(&self, actor: &str, id: &NamespaceName) -> Result<()> {
@@ -177,7 +178,10 @@ impl Tenancy {
         match with_creation_guard(None, self.engine.retire(id)).await {
             Err(error) if error.code() == Code::NamespaceNotFound => {
                 if !has_record {
-                    if !was_closed {
+                    if was_closed {
+                        // The earlier deletion may have been interrupted.
+                        self.auth.withdraw_access(actor, id.as_str()).await?;
+                    } else {
                         self.reopen(id).await?;
                     }
                     return Err(error);
@@ -185,6 +189,8 @@ impl Tenancy {
             }
             result => result?,
         }
+        // Before the record goes, which keeps the name from a new tenant and makes a server resume a due deletion.
+        self.auth.withdraw_access(actor, id.as_str()).await?;
         self.log
             .commit((actor, "delete_namespace"), |_, _| {
                 Ok((AccessChange::RemoveTenant(id.to_string()), ()))

@@ -124,7 +124,7 @@ enum TenantCommand {
         /// deleted permanently after gc.undelete_grace)
         status: String,
     },
-    /// Delete a namespace permanently, with its quotas and usage
+    /// Delete a namespace permanently, with its quotas, its usage and the access of the API keys that name it
     Delete(Subject),
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{OPERATOR, Server, TENANTS, all_rows, upsert};
+use super::{KEYS, OPERATOR, Server, TENANTS, all_rows, upsert};
 use crate::rig::{START, assert_includes};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -306,5 +306,38 @@ async fn tenant_deletion_is_permanent_and_leaves_no_document_in_the_bucket() {
         assert_eq!(restarted.stats("t").await["total_upserts"], 2);
         restarted.rig.collect().await;
         assert_eq!(restarted.rig.keys(".parquet").await, Vec::<String>::new());
+    }
+}
+
+#[tokio::test]
+async fn keys_that_name_a_deleted_tenant_do_not_open_the_next_tenant_of_its_name() {
+    for is_automatic in [false, true] {
+        let mut server = Server::new().await;
+        let path = format!("{TENANTS}/t");
+        let own = server.scoped("own", "admin", &["t"]).await;
+        let shared = server.scoped("shared", "read", &["t", "u"]).await;
+        let prefixed = server.scoped("prefixed", "read", &["t*"]).await;
+        // A key may be made before its tenant.
+        let deletion = server.call(OPERATOR, "DELETE", &path, Value::Null).await;
+        assert_eq!(deletion.status, 404);
+        server.create("t", Value::Null).await;
+        server.query(&own, all_rows()).await.ok();
+        if is_automatic {
+            server.set_status("t", "pending_deletion").await;
+            server.rig.clock.advance_ms(DAY_MS);
+            server.tenancy.delete_due().await.expect("deleted");
+        } else {
+            server.admin("DELETE", &path, Value::Null).await;
+        }
+        server.create("t", Value::Null).await;
+        let restarted = server.another().await;
+        for (key, status) in [(&own, 401), (&shared, 403), (&prefixed, 200)] {
+            assert_eq!(server.query(key, all_rows()).await.status, status);
+            assert_eq!(restarted.query(key, all_rows()).await.status, status);
+        }
+        assert_includes(
+            &server.admin("GET", KEYS, Value::Null).await["keys"],
+            json!([{"name": "prefixed", "namespaces": ["t*"]}, {"name": "shared", "namespaces": ["u"]}]),
+        );
     }
 }

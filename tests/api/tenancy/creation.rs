@@ -365,7 +365,7 @@ async fn damaged_record_of_a_creator_refuses_creations_and_is_found_by_fsck() {
 async fn only_an_operator_can_recreate_a_namespace_that_an_operator_deleted() {
     for (case, (method, path, body)) in ways_to_create().into_iter().enumerate() {
         let mut server = with_source().await;
-        let key = server.scoped("k", "admin", &["t", "new"]).await;
+        let key = server.scoped("k", "admin", &["t", "new*"]).await;
         // This server keeps the namespace open, and never learns of its status.
         let stale = server.another().await;
         write(&stale, &key, "new").await.ok();
