@@ -10,6 +10,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::directory::Directory;
+use super::moment::Moment;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::access::{
     self, AccessChange, AccessCheckpoint, AccessEntry, CHECKPOINTS, ENTRIES,
@@ -37,8 +38,8 @@ pub struct AccessLog {
     /// Held while reading or appending. Guards the number of the last read that succeeded.
     io_lock: AsyncMutex<u64>,
     reads_started: AtomicU64,
-    /// The monotonic time at which the directory was last current.
-    refreshed_at_ms: Mutex<Option<u64>>,
+    /// The time at which the directory was last current.
+    refreshed_at: Mutex<Option<Moment>>,
     checkpoint_seq: AtomicU64,
     /// The reason why the log cannot be read to its end, if that is no outage.
     damage: Mutex<Option<String>>,
@@ -54,7 +55,7 @@ impl AccessLog {
             directory: RwLock::default(),
             io_lock: AsyncMutex::default(),
             reads_started: AtomicU64::default(),
-            refreshed_at_ms: Mutex::default(),
+            refreshed_at: Mutex::default(),
             checkpoint_seq: AtomicU64::default(),
             damage: Mutex::default(),
         }
@@ -78,11 +79,11 @@ impl AccessLog {
         self.damage.lock().clone()
     }
 
-    /// Whether the directory was current within the last `age_ms`.
+    /// Whether the directory was current within the last `age_ms`, and no later entry is known to be unreadable.
     pub(crate) fn is_fresh(&self, age_ms: u64) -> bool {
-        self.refreshed_at_ms
-            .lock()
-            .is_some_and(|at_ms| self.clock.monotonic_ms().saturating_sub(at_ms) <= age_ms)
+        let refreshed_at = *self.refreshed_at.lock();
+        refreshed_at.is_some_and(|at| at.age_ms(&*self.clock) <= age_ms)
+            && self.damage.lock().is_none()
     }
 
     /// Applies all changes that were acknowledged before this call. Concurrent calls share one read.
@@ -172,8 +173,8 @@ impl AccessLog {
     }
 
     async fn read_to_end(&self) -> Result<()> {
-        let started_ms = self.clock.monotonic_ms();
-        if self.refreshed_at_ms.lock().is_none() {
+        let started_at = Moment::now(&*self.clock);
+        if self.refreshed_at.lock().is_none() {
             self.load().await?;
         } else {
             match self.follow().await {
@@ -182,7 +183,7 @@ impl AccessLog {
                 result => result?,
             }
         }
-        *self.refreshed_at_ms.lock() = Some(started_ms);
+        *self.refreshed_at.lock() = Some(started_at);
         Ok(())
     }
 

@@ -12,6 +12,7 @@ mod jwks;
 mod keyring;
 mod keys;
 mod log;
+mod moment;
 mod pacer;
 mod principal;
 mod signatures;

@@ -1,14 +1,21 @@
 //! Stored keys: their life on several servers, listings, the audit log, and damage to the access log.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
 use elacsym::config::Settings;
+use elacsym::error::Code;
 use elacsym::format::access::{CHECKPOINTS, ENTRIES, key};
+use elacsym::format::frame::{self, ObjectKind};
 use elacsym::runtime::clock::within_ms;
 use elacsym::store::Bucket;
+use elacsym::types::Timestamp;
 use futures::StreamExt;
 use serde_json::{Value, json};
 
 use super::{KEYS, OPERATOR, Server, all_rows, upsert};
-use crate::rig::{Rig, WRITE, assert_includes};
+use crate::refusing::RefusingBucket;
+use crate::rig::{Rig, START, WRITE, assert_includes};
 use crate::streams::{connect, converse, serving};
 
 #[tokio::test]
@@ -369,6 +376,53 @@ async fn damage_to_the_access_log_never_revives_a_revoked_key() {
             "{findings}"
         );
     }
+}
+
+#[tokio::test]
+async fn server_that_meets_an_unreadable_entry_refuses_stored_keys_at_once() {
+    for is_newer in [true, false] {
+        let mut first = Server::new().await;
+        first.write(upsert([1])).await.ok();
+        let secret = first.scoped("k", "read", &["t"]).await;
+        let second = first.another().await;
+        second.query(&secret, all_rows()).await.ok();
+        let mut entry = frame::seal(ObjectKind::AccessEntry, b"{}");
+        if is_newer {
+            entry[10..12].copy_from_slice(&(frame::NEWEST_LEVEL + 1).to_le_bytes());
+            let checksum = crc32c::crc32c(&entry[..60]);
+            entry[60..64].copy_from_slice(&checksum.to_le_bytes());
+        }
+        let object = key(ENTRIES, 2);
+        let store = &first.rig.store;
+        store.put(&object, entry.into()).await.expect("written");
+        let error = second.tenancy.log.refresh().await.expect_err("unreadable");
+        assert_eq!(error.code() == Code::UnknownFormat, is_newer, "{error}");
+        let restarted = first.another().await;
+        for server in [&second, &restarted] {
+            let reply = server.query(&secret, all_rows()).await;
+            reply.refused(503, "cannot read its access log");
+            server.query(OPERATOR, all_rows()).await.ok();
+        }
+    }
+}
+
+#[tokio::test]
+async fn thawed_server_does_not_trust_its_old_keys_after_a_failed_read() {
+    let bucket = Arc::new(RefusingBucket::new());
+    let rig = Rig::on(Arc::clone(&bucket) as _, |_| {});
+    let mut first = Server::with_rig(rig, |settings| settings.server.scale_to_zero = true).await;
+    first.write(upsert([1])).await.ok();
+    let secret = first.scoped("k", "read", &["t"]).await;
+    let frozen = first.another().await;
+    frozen.query(&secret, all_rows()).await.ok();
+    first
+        .admin("DELETE", &format!("{KEYS}/k"), Value::Null)
+        .await;
+    let an_hour_later = Timestamp((START as i64 + 3_600) * 1_000);
+    first.rig.clock.set_now(an_hour_later);
+    bucket.reads_left.store(0, Ordering::SeqCst);
+    let reply = frozen.query(&secret, all_rows()).await;
+    reply.refused(401, "not valid");
 }
 
 #[tokio::test]
