@@ -11,19 +11,23 @@ use serde_json::Value;
 use tokio::sync::Mutex as AsyncMutex;
 use url::{Host, Url};
 
+use super::moment::Moment;
 use super::{signatures, unauthenticated};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::periodic;
 use crate::store;
 use crate::types::Clock;
-use crate::types::lock::RwLock;
+use crate::types::lock::{Mutex, RwLock};
 
 const READ_FAILURE: &str = "cannot read the JSON Web Key Set";
 
 const BYTES_MAX: usize = 1 << 20;
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT_MS: u64 = 10_000;
 /// Shortest interval between the reads that unknown key ids cause, milliseconds: anyone can send one.
 const RETRY_MS: u64 = 5_000;
+/// Keys are trusted after their last read for a day, or for this many refresh intervals if that is longer.
+const TRUST_MS: u64 = 24 * 60 * 60 * 1_000;
+const TRUSTED_INTERVALS: u64 = 3;
 
 #[derive(Debug)]
 enum Source {
@@ -98,16 +102,18 @@ fn not_a_token() -> Error {
     unauthenticated("the token is not a signed JWT")
 }
 
-/// An issuer's public keys. A failed read keeps the earlier ones; a set without keys revokes them.
+/// An issuer's public keys. A failed read keeps the earlier ones for a limited time; a set without keys revokes them.
 #[derive(Debug)]
 pub(super) struct KeySet {
     source: Source,
     refresh_ms: u64,
     clock: Arc<dyn Clock>,
-    /// `None` until a read succeeds.
-    keys: RwLock<Option<Vec<SigningKey>>>,
-    /// The monotonic time of the last read that a token caused.
-    retried_at_ms: AsyncMutex<Option<u64>>,
+    /// The keys and the time of their read; `None` until a read succeeds.
+    keys: RwLock<Option<(Vec<SigningKey>, Moment)>>,
+    /// The end of the last read, successful or not.
+    attempted_at: Mutex<Option<Moment>>,
+    /// The time of the last read that a token caused.
+    retried_at: AsyncMutex<Option<Moment>>,
 }
 
 impl KeySet {
@@ -126,7 +132,7 @@ impl KeySet {
                 })?;
                 let client = store::cloud::http_client_for(is_loopback(&url), |builder| {
                     builder
-                        .timeout(TIMEOUT)
+                        .timeout(Duration::from_millis(TIMEOUT_MS))
                         .redirect(reqwest::redirect::Policy::none())
                 });
                 Source::Url(client?, url)
@@ -137,7 +143,8 @@ impl KeySet {
             refresh_ms: refresh_secs.saturating_mul(1_000),
             clock,
             keys: RwLock::default(),
-            retried_at_ms: AsyncMutex::default(),
+            attempted_at: Mutex::default(),
+            retried_at: AsyncMutex::default(),
         })
     }
 
@@ -157,10 +164,10 @@ impl KeySet {
 
     /// Verifies a token's signature and returns its claims, unchecked.
     ///
-    /// Errors: `Unauthenticated`; `Unavailable` if the set was never read.
+    /// Errors: `Unauthenticated`; `Unavailable` if the set was never read, or too long ago.
     pub(super) async fn verify(&self, token: &str) -> Result<Value> {
         let token = Token::parse(token)?;
-        if self.keys_for(&token).is_none_or(|keys| keys.is_empty()) {
+        if self.is_overdue() || self.keys_for(&token).is_none_or(|keys| keys.is_empty()) {
             self.retry().await;
         }
         let keys = self.keys_for(&token).ok_or_else(|| {
@@ -175,6 +182,14 @@ impl KeySet {
         decode_object(token.claims)
     }
 
+    /// Whether `follow` has missed a read, as it does while the process is frozen.
+    fn is_overdue(&self) -> bool {
+        let attempted_at = *self.attempted_at.lock();
+        let gap_ms_max = self.refresh_ms.saturating_add(2 * TIMEOUT_MS);
+        attempted_at.is_some_and(|at| at.age_ms(&*self.clock) > gap_ms_max)
+    }
+
+    /// The keys that may have signed a token; `None` if there is no trusted set.
     fn keys_for(&self, token: &Token<'_>) -> Option<Vec<DecodingKey>> {
         let is_candidate = |key: &&SigningKey| {
             (token.key_id.is_none() || key.id.is_none() || token.key_id == key.id)
@@ -183,10 +198,14 @@ impl KeySet {
                     .as_deref()
                     .is_none_or(|name| parse_algorithm(name) == Some(token.algorithm))
         };
-        let keys = self.keys.read();
+        let last_read = self.keys.read();
+        let (keys, read_at) = last_read.as_ref()?;
+        let trust_ms = TRUST_MS.max(self.refresh_ms.saturating_mul(TRUSTED_INTERVALS));
+        if read_at.age_ms(&*self.clock) > trust_ms {
+            return None;
+        }
         Some(
-            keys.as_ref()?
-                .iter()
+            keys.iter()
                 .filter(is_candidate)
                 .map(|key| key.key.clone())
                 .collect(),
@@ -195,12 +214,12 @@ impl KeySet {
 
     /// Rereads the keys, which the issuer may have rotated, unless a token has just caused a read.
     async fn retry(&self) {
-        let mut retried_at_ms = self.retried_at_ms.lock().await;
-        if retried_at_ms.is_none_or(|at_ms| self.clock.monotonic_ms() >= at_ms + RETRY_MS) {
+        let mut retried_at = self.retried_at.lock().await;
+        if retried_at.is_none_or(|at| at.age_ms(&*self.clock) >= RETRY_MS) {
             // Set twice: a cancelled read counts too, and a slow one must not start the next.
-            *retried_at_ms = Some(self.clock.monotonic_ms());
+            *retried_at = Some(Moment::now(&*self.clock));
             self.reread().await;
-            *retried_at_ms = Some(self.clock.monotonic_ms());
+            *retried_at = Some(Moment::now(&*self.clock));
         }
     }
 
@@ -214,13 +233,15 @@ impl KeySet {
         let bytes = match &self.source {
             Source::File(path) => tokio::fs::read(path)
                 .await
-                .map_err(|error| invalid(&format!("cannot read `{path}`")).with_source(error))?,
-            Source::Url(client, url) => fetch(client, url).await?,
+                .map_err(|error| invalid(&format!("cannot read `{path}`")).with_source(error)),
+            Source::Url(client, url) => fetch(client, url).await,
         };
-        let keys = parse(&bytes)?;
+        let now = Moment::now(&*self.clock);
+        *self.attempted_at.lock() = Some(now);
+        let keys = parse(&bytes?)?;
         let is_empty = keys.is_empty();
-        let previous_keys = self.keys.write().replace(keys);
-        if is_empty && previous_keys.is_none_or(|keys| !keys.is_empty()) {
+        let previous_read = self.keys.write().replace((keys, now));
+        if is_empty && previous_read.is_none_or(|(keys, _)| !keys.is_empty()) {
             tracing::warn!(
                 "the JSON Web Key Set has no RSA, EC or Ed25519 signing key: every token is refused"
             );

@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use elacsym::config::Settings;
 use elacsym::tenancy::Tenancy;
+use elacsym::types::Timestamp;
 use ring::rand::SystemRandom;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
@@ -274,6 +275,35 @@ async fn unknown_key_id_refetches_the_jwks_url_at_a_limited_rate() {
         );
     })
     .await;
+}
+
+#[tokio::test]
+async fn signing_keys_are_trusted_for_a_day_after_their_last_read_even_by_a_frozen_server() {
+    const HOUR: u64 = 3_600;
+    for is_frozen in [false, true] {
+        let issuer = Issuer::new();
+        let server = Server::with(|settings| issuer.configure(settings)).await;
+        server.write(upsert([1])).await.ok();
+        let token = issuer.sign(json!({"exp": START + 100 * HOUR}));
+        let mut now = START;
+        for (hours, set, status) in [
+            (23, "down".to_owned(), 200),
+            (2, "down".to_owned(), 503),
+            (1, issuer.key_set(), 200),
+            (23, "down".to_owned(), 200),
+            (1, json!({"keys": []}).to_string(), 401),
+        ] {
+            std::fs::write(issuer.file.path(), set).expect("written");
+            now += hours * HOUR;
+            if is_frozen {
+                server.rig.clock.set_now(Timestamp(now as i64 * 1_000));
+            } else {
+                server.rig.clock.advance_ms(hours * HOUR * 1_000);
+            }
+            let reply = server.query(&token, all_rows()).await;
+            assert_eq!(reply.status, status, "{is_frozen} {now}: {}", reply.text);
+        }
+    }
 }
 
 #[tokio::test]
