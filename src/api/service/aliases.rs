@@ -73,7 +73,7 @@ impl Caller {
             let earlier_target = self
                 .service()
                 .tenancy()
-                .put_alias(self.name(), &change, check_earlier)
+                .put_alias(self.principal(), &change, check_earlier)
                 .await?;
             Ok(AliasView::new(
                 change.name.as_str(),

@@ -422,7 +422,7 @@ pub fn existing<T>(outcome: Result<T>) -> Result<Option<T>> {
     }
 }
 
-fn is_revoked(error: &Error) -> bool {
+pub(super) fn is_revoked(error: &Error) -> bool {
     error.code() == Code::EncryptionKeyUnavailable
 }
 

@@ -4,7 +4,7 @@
 //! alias reads the log first, which makes a switch take effect on all servers at once.
 
 use super::{Tenancy, existing};
-use crate::access::Directory;
+use crate::access::{Directory, Principal};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::access::{AccessChange, AliasRecord};
 use crate::runtime::clock::sleep_ms;
@@ -34,20 +34,26 @@ impl Tenancy {
     /// `Unavailable`; `OutcomeUnknown`.
     pub async fn put_alias(
         &self,
-        actor: &str,
+        principal: &Principal,
         change: &AliasChange,
         check_earlier: impl Fn(&NamespaceName) -> Result<()> + Send + Sync,
     ) -> Result<Option<NamespaceName>> {
         let AliasChange {
             name, namespace, ..
         } = change;
+        let actor = principal.label();
         self.check_format_level("an alias", AliasRecord::LEVEL)?;
         self.log.refresh().await?;
         self.log
             .read(|directory| check_target(directory, name, namespace))?;
-        self.engine.describe(namespace).await?;
-        if self.alias_target(name).is_none() {
-            self.check_no_namespace(name).await?;
+        let schema = self.engine.describe(namespace).await?.schema;
+        match self.alias_target(name) {
+            None => self.check_no_namespace(name).await?,
+            Some(old_target) => {
+                check_earlier(&old_target)?;
+                self.check_switch(principal, &old_target, namespace, &schema)
+                    .await?;
+            }
         }
         let put = |directory: &Directory, _| {
             let earlier_target = directory.alias(name);

@@ -1,12 +1,13 @@
-//! The check that a new key's hidden attributes exist. A misspelled one would hide nothing.
+//! The checks that a key's hidden attributes exist, for a new key and behind an alias. A misspelled or renamed one would hide nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Tenancy;
-use crate::access::{KeySpec, Pattern};
+use super::admin::is_revoked;
+use crate::access::{Directory, KeySpec, Pattern, Principal};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::policy::RowPolicy;
-use crate::types::{NamespaceName, NamespaceSchema};
+use crate::types::{NamespaceName, NamespaceSchema, Timestamp};
 
 /// The namespaces that are searched for each pattern of a key.
 const NAMESPACES_PER_PATTERN_MAX: usize = 100;
@@ -63,6 +64,49 @@ impl Tenancy {
         )))
     }
 
+    /// Refuses to switch an alias if a stored key might then read a hidden attribute under another name.
+    ///
+    /// Errors: `InvalidRequest`, which names the key only to an operator; `Unavailable`.
+    pub(super) async fn check_switch(
+        &self,
+        principal: &Principal,
+        old_name: &NamespaceName,
+        new_name: &NamespaceName,
+        new_schema: &NamespaceSchema,
+    ) -> Result<()> {
+        let now = self.engine.clock().now();
+        let keys = self
+            .log
+            .read(|directory| keys_by_hidden_paths(directory, new_name, now));
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let old_schema = match self.engine.describe(old_name).await {
+            Err(error) if error.code() == Code::NamespaceNotFound => return Ok(()),
+            // A switch is the way out of a namespace that cannot be read.
+            Err(error) if error.kind() == ErrorKind::Corrupted || is_revoked(&error) => {
+                return Ok(());
+            }
+            description => description?.schema,
+        };
+        for (paths, key_name) in keys {
+            let Some((lost, added)) = possible_rename(&paths, &old_schema, new_schema) else {
+                continue;
+            };
+            let key = if principal.is_operator() {
+                format!("API key `{key_name}`")
+            } else {
+                "an API key".to_owned()
+            };
+            return Err(Error::invalid(format!(
+                "cannot switch the alias to `{new_name}`: {key} hides `{lost}`, which that namespace lacks, and would read the new \
+                 attribute `{added}`, which may hold the same values: revoke the key, or replace it with one that also hides the new \
+                 attributes"
+            )));
+        }
+        Ok(())
+    }
+
     async fn names_of(&self, pattern: &Pattern) -> Result<Vec<NamespaceName>> {
         if pattern.is_prefix {
             let page = self
@@ -75,10 +119,50 @@ impl Tenancy {
     }
 }
 
+/// The lists of hidden attributes of the valid keys that can read a namespace, each with the name of one such key.
+fn keys_by_hidden_paths(
+    directory: &Directory,
+    namespace: &NamespaceName,
+    now: Timestamp,
+) -> BTreeMap<Vec<String>, String> {
+    let matches_namespace = |text: &String| {
+        Pattern::parse(text).is_ok_and(|pattern| pattern.matches(namespace.as_str()))
+    };
+    directory
+        .keys(None)
+        .filter(|key| !key.hidden_attributes.is_empty())
+        .filter(|key| key.expires_at.is_none_or(|expiry| now < expiry))
+        .filter(|key| key.namespaces.iter().any(matches_namespace))
+        .map(|key| (key.hidden_attributes.clone(), key.name.clone()))
+        .collect()
+}
+
+/// A hidden attribute that only the old schema has, and a visible one that only the new schema has.
+fn possible_rename(
+    paths: &[String],
+    old_schema: &NamespaceSchema,
+    new_schema: &NamespaceSchema,
+) -> Option<(String, String)> {
+    let old_visible = visible_schema(paths, old_schema);
+    let lost = old_schema
+        .attributes
+        .keys()
+        .find(|name| old_visible.get(name).is_none() && new_schema.get(name).is_none())?;
+    let added = visible_schema(paths, new_schema)
+        .attributes
+        .into_keys()
+        .find(|name| old_schema.get(name).is_none())?;
+    Some((lost.clone(), added))
+}
+
 fn hides_anything(path: &str, schema: &NamespaceSchema) -> bool {
+    visible_schema(&[path.to_owned()], schema).attributes.len() < schema.attributes.len()
+}
+
+fn visible_schema(hidden_paths: &[String], schema: &NamespaceSchema) -> NamespaceSchema {
     let policy = RowPolicy {
         filter: None,
-        hidden: vec![path.to_owned()],
+        hidden: hidden_paths.to_vec(),
     };
-    policy.restrict(schema, &[]).attributes.len() < schema.attributes.len()
+    policy.restrict(schema, &[])
 }

@@ -445,3 +445,38 @@ async fn idempotency_keys_and_positions_stay_with_the_namespace_when_an_alias_is
         [1, 2]
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn switch_is_refused_while_a_key_would_read_a_hidden_attribute_under_a_new_name() {
+    let server = Server::new().await;
+    for (name, row) in [
+        ("v1", json!({"id": 1, "team": "a", "salary": 5})),
+        ("v-renamed", json!({"id": 1, "team": "a", "pay": 5})),
+        ("v-dropped", json!({"id": 1, "team": "a"})),
+        ("v-added", json!({"id": 1, "salary": 5, "floor": 2})),
+        ("foreign", json!({"id": 1, "pay": 5})),
+    ] {
+        let path = format!("/v2/namespaces/{name}");
+        server
+            .admin("POST", &path, json!({"upsert_rows": [row]}))
+            .await;
+    }
+    let hiding = |name: &str, hidden: &[&str]| json!({"name": name, "role": "read", "namespaces": ["v*"], "hidden_attributes": hidden});
+    let reader = server.key(hiding("staff", &["salary"])).await;
+    let owner = server.scoped("owner", "admin", &["live", "v*"]).await;
+    for target in ["v1", "v-dropped", "v1", "v-added", "v1", "foreign", "v1"] {
+        server.point(OPERATOR, target).await.ok();
+    }
+    let reply = server.point(OPERATOR, "v-renamed").await;
+    reply.refused(400, "API key `staff` hides `salary`");
+    let reply = server.point(&owner, "v-renamed").await;
+    assert!(!reply.refused(400, "revoke the key").text.contains("staff"));
+    let rows = server.ask(&reader, "live", all_rows()).await.ok()["rows"].take();
+    assert_eq!(rows, json!([{"id": 1, "team": "a"}]));
+
+    server.key(hiding("both", &["salary", "pay"])).await;
+    server
+        .admin("DELETE", "/v1/admin/keys/staff", Value::Null)
+        .await;
+    server.point(&owner, "v-renamed").await.ok();
+}
