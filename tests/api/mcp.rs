@@ -8,6 +8,7 @@ use elacsym::types::Clock;
 use serde_json::{Value, json};
 
 use super::rig::Rig;
+use super::tenancy::slow_rig;
 use super::{models, request, send, state_over};
 
 fn with_writing_tools(mut rig: Rig) -> Rig {
@@ -73,6 +74,26 @@ async fn texts_that_a_tool_adds_are_searchable_unless_it_names_others() {
     }
     let found = ok(&rig, "search", json!({"filter": "text = 'red fox'"})).await;
     assert_eq!(found["total"], 1, "{found}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn undo_takes_back_one_call_and_no_write_of_another_client() {
+    let rig = with_writing_tools(slow_rig());
+    let by_client = async |id: u64| rig.write(json!({"upsert_rows": [{"id": id}]})).await;
+    let by_tool =
+        async |id: u64| ok(&rig, "write_documents", json!({"upserts": [{"id": id}]})).await;
+    by_client(1).await;
+    let (first, _, undone, _, last) = futures::join!(
+        by_client(2),
+        by_client(3),
+        by_tool(4),
+        by_tool(5),
+        by_client(6)
+    );
+    for write in [first, undone, last] {
+        ok(&rig, "undo", json!({"seq": write["seq"]})).await;
+    }
+    assert_eq!(rig.all_ids().await, [1, 2, 3, 5, 6]);
 }
 
 #[tokio::test]

@@ -160,14 +160,14 @@ impl Tenant {
         Ok(stats.map_or(0, |stats| stats.stored_bytes()))
     }
 
-    /// Checks the size of a batch, signs it with the caller's name, and gives it the server's rule for long texts.
+    /// Checks the size of a batch, signs it with the caller's name if there is one, and gives it the server's rule for long texts.
     fn admit_batch(&self, batch: &mut WriteBatch) -> Result<()> {
         let n_documents = batch.upserts().len()
             + batch.patches().len()
             + batch.deletes().len()
             + batch.operations().map_or(0, <[_]>::len);
         check_batch(self.quotas(), n_documents as u64)?;
-        batch.author = self.author();
+        batch.author = self.author().or(batch.author.take());
         batch.unfilters_long_text =
             self.caller().service().settings().long_text == LongText::Unfilter;
         Ok(())

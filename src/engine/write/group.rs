@@ -103,6 +103,8 @@ pub(super) struct Draft<'a> {
     authors: Authors,
     /// Whether the group began with a purge. That commits alone and without an author, so that readers of the log recognize it.
     is_purge: bool,
+    /// Whether the group began with a request that asks to commit alone.
+    is_exclusive: bool,
     /// The API keys with a deferred request. Their later requests must not overtake it.
     deferred_keys: Vec<Option<Arc<str>>>,
     new_positions: Positions,
@@ -130,6 +132,7 @@ impl<'a> Draft<'a> {
             footprint: inputs.allowance.footprint,
             authors: Authors::default(),
             is_purge: false,
+            is_exclusive: false,
             deferred_keys: Vec::new(),
             new_positions: Positions::new(),
         }
@@ -138,10 +141,15 @@ impl<'a> Draft<'a> {
     pub(super) fn add(&mut self, request: &WriteRequest) -> Disposition {
         let position = self.n_requests;
         self.n_requests += 1;
-        if self.is_purge {
+        if self.is_purge || self.is_exclusive {
             return Disposition::Deferred;
         }
         self.authors.add(request.batch.author.as_ref());
+        if request.batch.commits_alone && position > 0 {
+            self.deferred_keys.push(request.batch.author.clone());
+            return Disposition::Deferred;
+        }
+        self.is_exclusive = request.batch.commits_alone;
         if self.is_cast || self.deferred_keys.contains(&request.batch.author) {
             return Disposition::Deferred;
         }

@@ -140,6 +140,37 @@ fn log_entry_records_the_author_of_each_surviving_upsert_and_delete() {
 }
 
 #[test]
+fn write_that_asks_to_commit_alone_shares_its_group_with_no_other() {
+    let ordinary = |key, id| request(key, &[id], &[]);
+    let alone = || WriteRequest {
+        batch: Arc::new(WriteBatch {
+            commits_alone: true,
+            ..WriteBatch::clone(&ordinary("a", 1).batch)
+        }),
+        key: None,
+    };
+    for (requests, expected) in [
+        ([alone(), ordinary("a", 2), alone()], [true, false, false]),
+        (
+            [ordinary("b", 2), alone(), ordinary("b", 3)],
+            [true, false, true],
+        ),
+        // The last must not overtake the write of its key.
+        (
+            [ordinary("a", 2), alone(), ordinary("a", 3)],
+            [true, false, false],
+        ),
+    ] {
+        let state = State::initial(Rotation::default());
+        let nothing = GroupInputs::default();
+        let group = evaluate(&state, &Tail::default(), nothing, &requests, Id16(1));
+        let dispositions = group.expect("a group").dispositions;
+        let applies = |disposition: &Disposition| matches!(disposition, Disposition::Applies(_));
+        assert_eq!(Vec::from_iter(dispositions.iter().map(applies)), expected);
+    }
+}
+
+#[test]
 fn log_entry_has_no_authors_for_anonymous_writes() {
     let mut batch = WriteBatch::clone(&request("", &[1], &[2]).batch);
     batch.author = None;

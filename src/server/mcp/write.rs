@@ -14,6 +14,13 @@ use crate::tenancy::existing;
 use crate::types::write::WriteBatch;
 use crate::types::{DistanceMetric, NamespaceName};
 
+/// The author of the tools' writes on a server without keys. No API key can have its name.
+const KEYLESS_AUTHOR: &str = "$mcp";
+
+fn author(caller: &Caller) -> &str {
+    caller.author().unwrap_or(KEYLESS_AUTHOR)
+}
+
 /// Adds, changes and deletes documents, all or none. Returns the `seq` by which undo takes the write back. To let a person review
 /// your changes first, make them in a branch.
 #[derive(Deserialize, JsonSchema)]
@@ -75,6 +82,8 @@ pub(super) async fn write_documents(caller: Caller, arguments: WriteDocuments) -
     let batch = WriteBatch {
         default_metric: Some(DistanceMetric::Cosine),
         indexes_new_text: arguments.searchable.is_empty(),
+        author: Some(author(&caller).into()),
+        commits_alone: true,
         ..*batch
     };
     let outcome = tenant.write(batch, None).await?;
@@ -120,8 +129,8 @@ pub(super) async fn undo(caller: Caller, arguments: Undo) -> Result<Json> {
         .enter(NamespaceName::parse(&arguments.namespace)?, Action::Manage)
         .await?;
     let (namespace, key, seq) = (tenant.name().as_str(), caller.name(), arguments.seq.get());
-    // Writes of other keys may share the commit.
-    let body = json!({"key": caller.author(), "since": {"seq": seq - 1}, "until": {"seq": seq}, "dry_run": arguments.dry_run});
+    // The `seq` may be that of another client's commit.
+    let body = json!({"key": author(&caller), "since": {"seq": seq - 1}, "until": {"seq": seq}, "dry_run": arguments.dry_run});
     let operation = tenant
         .begin_undo(caller.parse(&body, parse_undo).await?.0)
         .await?;

@@ -46,6 +46,9 @@ pub struct WriteBatch {
     pub bytes: usize,
     /// The name of the API key that it was sent with.
     pub author: Option<Arc<str>>,
+    /// Whether it shares its commit with no other write, so that an undo can take back this write alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub commits_alone: bool,
     /// The embeddings for which the engine has given the documents their vectors, by vector attribute. The write commits only
     /// under exactly these.
     pub embeddings: BTreeMap<String, Embedding>,

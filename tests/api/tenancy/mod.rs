@@ -120,7 +120,7 @@ fn upsert(ids: impl IntoIterator<Item = u64>) -> Value {
 }
 
 /// A rig whose store takes a millisecond for each request, so that concurrent ones interleave. Needs paused time.
-fn slow_rig() -> Rig {
+pub(super) fn slow_rig() -> Rig {
     let inner = Arc::new(ObjectBucket::memory());
     Rig::on(
         Arc::new(SlowBucket {
