@@ -72,7 +72,7 @@ impl Tenant {
         )
     }
 
-    /// Permanently deletes the expired documents, and returns their number. Needs [`Action::Write`].
+    /// Purges the expired documents, and returns their number. Needs [`Action::Write`].
     pub fn expire(&self) -> Call<'_, u64> {
         self.perform(Action::Write, self.engine().expire(self.name()))
     }

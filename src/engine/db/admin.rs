@@ -53,7 +53,7 @@ impl Namespace {
         engine.set_synonyms(&name, rules).await.map(drop)
     }
 
-    /// Permanently deletes the expired documents, ahead of background maintenance, and returns their number.
+    /// Purges the expired documents, ahead of background maintenance, and returns their number.
     pub async fn expire(&self) -> Result<u64> {
         let (engine, name) = self.target()?;
         engine.expire(&name).await
@@ -71,7 +71,7 @@ impl Namespace {
         engine.compact(&name, false).await
     }
 
-    /// Deletes the soft-deleted documents permanently, and then [compacts](Self::compact).
+    /// Purges the soft-deleted documents, and then [compacts](Self::compact).
     pub async fn purge_and_compact(&self) -> Result<CompactionReport> {
         let (engine, name) = self.target()?;
         let options = CompactionOptions {

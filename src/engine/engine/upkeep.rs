@@ -63,7 +63,7 @@ impl Engine {
         Ok(self.fleet().warm_everywhere(&namespace))
     }
 
-    /// Permanently deletes the expired documents and returns their number. Errors and cancel safety: as `write`.
+    /// Purges the expired documents and returns their number. Errors and cancel safety: as `write`.
     #[boxed]
     pub async fn expire(&self, name: &NamespaceName) -> Result<u64> {
         let attempt = || async {

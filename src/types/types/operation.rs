@@ -14,7 +14,7 @@ pub enum OperationKind {
     Upsert,
     /// Sets attributes of a visible document, including vectors.
     Patch,
-    /// Deletes a visible or soft-deleted document permanently.
+    /// Deletes a visible or soft-deleted document.
     Delete,
     /// Hides a document until it is restored or purged.
     SoftDelete,

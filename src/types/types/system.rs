@@ -21,7 +21,7 @@ pub fn is_expiry_field(name: &str) -> bool {
     matches!(name, EXPIRES_AT | TTL_SECONDS)
 }
 
-/// A set of hidden documents to delete permanently.
+/// A set of hidden documents to delete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purge {
     /// Documents that expire at or before this time.

@@ -137,7 +137,7 @@ pub struct FlushReply {
 pub struct CompactionReply {
     /// Duration in milliseconds.
     duration_ms: u64,
-    /// Number of soft-deleted and expired documents deleted permanently.
+    /// Number of soft-deleted and expired documents that were purged.
     purged_count: u64,
     /// The reason for the first merge, or why none ran: `purged`, `already_merged` or `not_needed`.
     reason: &'static str,

@@ -192,7 +192,7 @@ pub struct CommitReply {
 pub struct ExpiryReply {
     /// Always `OK`.
     pub status: &'static str,
-    /// Number of documents deleted permanently.
+    /// Number of documents that were purged.
     pub expired_count: u64,
     /// Milliseconds since the request arrived.
     pub duration_ms: u64,

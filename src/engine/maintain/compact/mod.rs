@@ -72,7 +72,7 @@ pub struct CompactionReport {
     pub reason: Option<&'static str>,
     /// Deleted rows removed.
     pub removed_rows: u64,
-    /// Soft-deleted and expired documents deleted permanently.
+    /// Soft-deleted and expired documents that were purged.
     pub purged_rows: u64,
     /// Segment count before the compaction.
     pub segments_before: u64,

@@ -49,11 +49,11 @@ impl WriteMetrics {
             )?,
             expired_rows: registrar.counter(
                 "elacsym_ttl_expired_total",
-                "Expired documents that were purged, that is, deleted permanently.",
+                "Expired documents that were purged, that is, deleted.",
             )?,
             purged_rows: registrar.counter(
                 "elacsym_purged_rows_total",
-                "Soft-deleted documents that were purged, that is, deleted permanently.",
+                "Soft-deleted documents that were purged, that is, deleted.",
             )?,
             upsert_seconds: registrar.histogram(
                 "elacsym_upsert_duration_seconds",
