@@ -12,6 +12,8 @@ const ROUNDING: f64 = 1e-4;
 /// The same within which two vectors may be one model's for one text: a cosine of 0.99. Quantized models vary that much with the
 /// other texts of a batch.
 const MODEL_NOISE: f64 = 2e-2;
+/// The same within which a vector is another's copy. Rounding to f16 stays below a quarter of it.
+const COPY_ROUNDING: f64 = 1e-6;
 
 /// The vector attributes that are derived from texts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -156,6 +158,11 @@ impl DerivedVectors {
 /// Whether one model may have made both vectors of one text.
 pub fn may_share_text(first: &[f32], second: &[f32]) -> bool {
     is_within(first, second, MODEL_NOISE)
+}
+
+/// Whether two vectors are the same, but for their rounding to f16 or to decimal digits.
+pub fn is_copy(first: &[f32], second: &[f32]) -> bool {
+    is_within(first, second, COPY_ROUNDING)
 }
 
 fn is_near(first: Option<&Value>, second: Option<&Value>, tolerance: f64) -> bool {

@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use super::bind::{self, BoundWrite, EmbeddingPlan};
 use super::creation::{FirstWrite, check_first_write, may_create};
+use super::group::has_documents;
 use super::growth::{COLUMN_COPIES, added_bytes};
 use super::pressure::apply_backpressure;
 use super::rehearsal::{Rehearsal, rehearse};
-use super::vectors::{PaidVectors, WriteVectors};
+use super::vectors::{PaidVectors, WriteVectors, without_stale_vectors};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::models::{ModelMeter, Models};
@@ -71,14 +72,19 @@ pub(crate) async fn prepare(
         .as_ref()
         .map_or_else(Arc::default, |(_, view)| Arc::clone(&view.schema));
     load_declared_models(&shared.models, &schema, &request.batch).await?;
+    let had_documents = *payment.paid.had_documents.get_or_init(|| {
+        let stored = stored.as_ref();
+        stored.is_some_and(|(_, view)| has_documents(&view.state, &view.tail))
+    });
+    let mut batch = Arc::clone(&request.batch);
+    if had_documents && let Some((namespace, view)) = &stored {
+        batch = without_stale_vectors(namespace, view, batch).await?;
+    }
     let make_plan = {
-        let (shared, schema, batch) = (
-            Arc::clone(shared),
-            Arc::clone(&schema),
-            Arc::clone(&request.batch),
-        );
+        let shared = Arc::clone(shared);
+        let schema = Arc::clone(&schema);
         move || {
-            let (plan, batch) = plan(&shared, &schema, WriteBatch::clone(&batch))?;
+            let (plan, batch) = plan(&shared, &schema, Arc::unwrap_or_clone(batch))?;
             let bytes = COLUMN_COPIES * added_bytes(&plan.schema, &batch)
                 + VECTOR_COPIES * plan.vector_bytes() as u64;
             Ok::<_, Error>((Arc::new(plan), Arc::new(batch), bytes))

@@ -494,7 +494,7 @@ impl<'a> Draft<'a> {
 }
 
 /// Whether a state may have documents. Those that only the tail has deleted from a segment still count.
-fn has_documents(state: &State, tail: &TailView) -> bool {
+pub(super) fn has_documents(state: &State, tail: &TailView) -> bool {
     tail.live_rows > 0 || state.segments.iter().any(|segment| segment.live_rows() > 0)
 }
 

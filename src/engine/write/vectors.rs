@@ -1,14 +1,14 @@
 //! Finds a vector for each text of a write: its document's own, one that is paid for already, or else the model's.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use super::bind::{EmbeddingPlan, TargetPlan};
+use super::bind::{EmbeddingPlan, SuppliedVectors, TargetPlan};
 use super::rehearsal::Rehearsal;
 use crate::boxed;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::models::{ModelMeter, TextRole, TokenEstimate, UnreadTexts};
-use crate::namespace::{GrowthPermit, Namespace, NodeState, View};
+use crate::namespace::{GrowthPermit, MissingObject, Namespace, NodeState, View, is_missing};
 use crate::read::Documents;
 use crate::rows::{Fields, raw};
 use crate::types::document::RawValue;
@@ -25,6 +25,8 @@ pub(crate) struct PaidVectors {
     vectors: Mutex<(VectorsByText, GrowthPermit)>,
     /// The texts of all writes so far that their models have not read whole.
     pub(super) unread: Mutex<UnreadTexts>,
+    /// Whether the namespace had documents at the first of these writes. If not, none of their vectors was read from it.
+    pub(super) had_documents: OnceLock<bool>,
 }
 
 impl PaidVectors {
@@ -226,35 +228,92 @@ fn unchanged_vectors(
     vectors.collect()
 }
 
+/// Returns a write without the vectors that its documents have already for other texts, so that the new texts are embedded.
+///
+/// Errors: from the readers, unless a segment is damaged. Cancel safe.
+#[boxed]
+pub(super) async fn without_stale_vectors(
+    namespace: &Namespace,
+    view: &Arc<View>,
+    mut batch: Arc<WriteBatch>,
+) -> Result<Arc<WriteBatch>> {
+    // Another server has prepared the write, or the engine has made it.
+    if !batch.embeddings.is_empty() || batch.origin.is_derived() || !view.schema.has_embeddings() {
+        return Ok(batch);
+    }
+    let compute = &namespace.shared.compute;
+    let bytes = batch.bytes as u64;
+    let find = {
+        let schema = Arc::clone(&view.schema);
+        let batch = Arc::clone(&batch);
+        let now = namespace.shared.clock.now();
+        move || SuppliedVectors::find(&schema, &batch, now)
+    };
+    for supplied in compute.run_sized(bytes, find).await?? {
+        let ids: BTreeSet<DocId> = supplied.ids().cloned().collect();
+        let read = read_pairs(namespace, view, &supplied.source, &supplied.target, ids).await;
+        // An upsert must not fail because the document that it replaces is lost.
+        let documents = match read {
+            Err(error) if error.kind() == ErrorKind::Corrupted => continue,
+            Err(error) if is_missing(&error) => match namespace.diagnose_missing(error).await? {
+                MissingObject::Lost(_) => continue,
+                MissingObject::Replaced(_) => {
+                    let message = "a segment was replaced during the write: send it again";
+                    return Err(Error::unavailable(message));
+                }
+            },
+            read => read?,
+        };
+        let remove_stale = move || {
+            let stale = supplied.into_stale(&documents);
+            if !stale.is_empty() {
+                stale.remove_from(Arc::make_mut(&mut batch));
+            }
+            batch
+        };
+        batch = compute.run_sized(bytes, remove_stale).await?;
+    }
+    Ok(batch)
+}
+
 /// Reads the stored text and vector of the documents whose texts may be unchanged.
 async fn read_stored(
     namespace: &Namespace,
     view: &Arc<View>,
     target: &TargetPlan,
 ) -> BTreeMap<DocId, Fields> {
-    let ids: BTreeSet<&DocId> = target
+    let ids: BTreeSet<DocId> = target
         .texts
         .iter()
-        .flat_map(|text| &text.stored_id)
+        .filter_map(|text| text.stored_id.clone())
         .collect();
-    let ids: Vec<DocId> = ids.into_iter().cloned().collect();
+    let read = read_pairs(namespace, view, &target.embedding.source, &target.name, ids).await;
+    // This only saves calls. An upsert must not fail because a compaction has replaced a segment, or one is damaged.
+    read.unwrap_or_else(|error| {
+        tracing::info!(namespace = %namespace.name, error = error.chain(), "cannot read stored vectors, embedding all texts");
+        BTreeMap::new()
+    })
+}
+
+/// Reads the text in `source` and the vector in `target` of stored documents, if the view has that embedding.
+async fn read_pairs(
+    namespace: &Namespace,
+    view: &Arc<View>,
+    source: &str,
+    target: &str,
+    ids: BTreeSet<DocId>,
+) -> Result<BTreeMap<DocId, Fields>> {
     let mut pair = NamespaceSchema::clone(&view.schema);
     pair.attributes
-        .retain(|name, _| **name == *target.name || *name == target.embedding.source);
+        .retain(|name, _| name.as_str() == target || name.as_str() == source);
     if ids.is_empty() || !pair.has_embeddings() {
-        return BTreeMap::new();
+        return Ok(BTreeMap::new());
     }
-    let read = async {
-        let documents = Documents::including_hidden(namespace, Arc::clone(view)).await?;
-        documents.with_schema(&pair).get(&ids).await
-    };
-    // This only saves calls. An upsert must not fail because a compaction has replaced a segment, or one is damaged.
-    let documents = read.await.unwrap_or_else(|error| {
-        tracing::info!(namespace = %namespace.name, error = error.chain(), "cannot read stored vectors, embedding all texts");
-        Vec::new()
-    });
+    let ids = Vec::from_iter(ids);
+    let documents = Documents::including_hidden(namespace, Arc::clone(view)).await?;
+    let documents = documents.with_schema(&pair).get(&ids).await?;
     let pairs = ids.into_iter().zip(documents);
-    pairs
+    Ok(pairs
         .filter_map(|(id, fields)| Some((id, fields?)))
-        .collect()
+        .collect())
 }

@@ -73,6 +73,20 @@ async fn load_embeds_each_valid_row_once_and_a_preview_none() {
 }
 
 #[tokio::test]
+async fn load_of_an_edited_export_embeds_the_edited_texts() {
+    let (rig, provider) = start().await;
+    rig.write(upsert(&["old", "same"])).await;
+    provider.take_texts();
+    let mut rows = rig.documents("t").await;
+    rows[0]["text"] = json!("new");
+    let file = format!("{}\n{}\n", rows[0], rows[1]);
+    let (status, answer) = load(&rig, "format=ndjson", &file).await;
+    assert_eq!(status, 200, "{answer}");
+    assert_eq!(embedded_texts(&rig, "t").await, ["new", "same"]);
+    assert_eq!(provider.take_texts(), ["new"]);
+}
+
+#[tokio::test]
 async fn table_with_numbered_rows_can_be_loaded_again() {
     let (rig, provider) = start().await;
     let parameters = format!("format=csv&number_rows=true&{}", schema_parameter());

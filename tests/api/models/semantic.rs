@@ -23,8 +23,10 @@ async fn start_with_documents() -> (Rig, Provider) {
         .map(|(id, (text, vector))| json!({"id": id, "text": text, "embed_text": vector, "n": id}));
     rig.write(json!({"schema": schema(MODEL), "upsert_rows": Value::from_iter(rows)}))
         .await;
+    // The stored vector would have the new text embedded.
+    let longer: Vec<f64> = far.iter().map(|x| 2.0 * x).collect();
     rig.write(
-        json!({"patch_rows": [{"id": 1, "text": "ships and many more words", "embed_text": far}]}),
+        json!({"patch_rows": [{"id": 1, "text": "ships and many more words", "embed_text": longer}]}),
     )
     .await;
     (rig, provider)

@@ -82,6 +82,52 @@ async fn vector_that_a_row_brings_is_kept_and_never_given_to_another() {
 }
 
 #[tokio::test]
+async fn row_that_is_read_edited_and_written_back_gets_the_vector_of_its_new_text() {
+    let (mut rig, provider) = start().await;
+    rig.write(upsert(&["a", "b", "c", "d", "same"])).await;
+    provider.take_texts();
+    rig.in_every_place(async |rig| {
+        let mut rows = rig.documents("t").await;
+        let texts = [0, 1].map(|row| format!("{}!", rows[row]["text"].as_str().expect("a text")));
+        rows[0]["text"] = json!(texts[0]);
+        rows[1]["text"] = json!(texts[1]);
+        rig.write(json!({"upsert_rows": [rows[0], rows[4]], "patch_rows": [rows[1]]}))
+            .await;
+        assert_eq!(embedded_texts(rig, "t").await[..2], texts);
+        assert_eq!(provider.take_texts(), texts);
+    })
+    .await;
+
+    // A vector also goes with its text.
+    let mut rows = rig.documents("t").await;
+    rows[2]["text"] = json!(" ");
+    rows[3]["text"] = Value::Null;
+    let without_text = json!({"id": 5, "embed_text": rows[4]["embed_text"]});
+    rig.write(json!({"upsert_rows": [rows[2], without_text], "patch_rows": [rows[3]]}))
+        .await;
+    assert_eq!(embedded_texts(&rig, "t").await[2..], [" ", "", ""]);
+    assert_eq!(provider.take_texts(), NO_TEXTS);
+}
+
+#[tokio::test]
+async fn stored_vector_is_recognized_after_rounding_and_inside_an_object() {
+    let (rig, provider) = start().await;
+    let embed = json!({"model": MODEL, "attribute": "post.v"});
+    let schema = json!({"post.body": {"type": "string", "embed": embed}, "post.v": {"type": "[8]f16", "ann": true}});
+    let row = |id: u64, body: &str, number: f64| json!({"id": id, "post": {"body": body, "v": vec![number; DIMS]}});
+    rig.write(json!({"schema": schema, "upsert_rows": [row(1, "old", 0.1), row(2, "old", 0.1)]}))
+        .await;
+    rig.write(json!({"upsert_rows": [row(1, "edited", 0.1), row(2, "own", 0.125)]}))
+        .await;
+    assert_eq!(provider.take_texts(), ["edited"]);
+    let documents = rig.documents("t").await;
+    assert_includes(
+        &documents,
+        json!([{"post": {"v": vector_of("edited")}}, {"post": {"v": vec![0.125; DIMS]}}]),
+    );
+}
+
+#[tokio::test]
 async fn single_documents_and_batches_of_operations_are_embedded() {
     let (rig, provider) = start().await;
     rig.write(upsert(&["one"])).await;

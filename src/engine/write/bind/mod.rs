@@ -13,6 +13,7 @@ mod normalize;
 mod row_list;
 mod rows;
 mod schema;
+mod supplied;
 mod tenant;
 mod texts;
 mod validator;
@@ -26,6 +27,7 @@ pub(super) use embedding::{check_prepared, is_declared, start_backfills};
 pub(crate) use nested::check_paths;
 pub(super) use schema::integers_to_widen;
 pub use schema::{bind_schema, lists_to_cast};
+pub(super) use supplied::SuppliedVectors;
 pub(super) use texts::{EmbeddingPlan, TargetPlan};
 pub(super) use validator::Validator;
 

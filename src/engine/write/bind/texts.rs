@@ -116,24 +116,10 @@ impl EmbeddingPlan {
             removals: Vec::new(),
         };
         let mut targets: Vec<TargetPlan> = schema.embeddings().map(target_plan).collect();
-        // Only a name with a dot can lie inside an object.
-        let may_be_nested = |target: &TargetPlan| {
-            target.name.contains('.') || target.embedding.source.contains('.')
-        };
-        let must_flatten = !write.origin.is_derived() && targets.iter().any(may_be_nested);
-        let (mut normalizer, mut flat_schema) = (Normalizer::new(None, now)?, schema.clone());
-        for (position, (id, attributes, is_patch)) in documents(write).enumerate() {
-            let mut attributes = Cow::Borrowed(attributes);
-            if must_flatten
-                && normalizer
-                    .apply(&mut flat_schema, attributes.to_mut(), is_patch)
-                    .is_err()
-            {
-                continue;
-            }
+        for_each_document(&schema, write, now, |position, id, attributes, is_patch| {
             for target in &mut targets {
-                let vector = value_of(&attributes, &target.name);
-                match (value_of(&attributes, &target.embedding.source), vector) {
+                let vector = value_of(attributes, &target.name);
+                match (value_of(attributes, &target.embedding.source), vector) {
                     (Some(RawValue::String(text)), None | Some(RawValue::Null))
                         if !is_blank(text) =>
                     {
@@ -148,7 +134,7 @@ impl EmbeddingPlan {
                     _ => {}
                 }
             }
-        }
+        })?;
         Ok(Self { schema, targets })
     }
 
@@ -193,6 +179,35 @@ impl EmbeddingPlan {
     }
 }
 
+/// Visits the position and the parts of each of the [`documents`], with embedded texts and their vectors under their paths. Skips
+/// the documents that cannot be flattened.
+pub(super) fn for_each_document(
+    schema: &NamespaceSchema,
+    write: &WriteBatch,
+    now: Timestamp,
+    mut visit: impl FnMut(usize, Option<&RawValue>, &RawAttributes, bool),
+) -> Result<()> {
+    // Only a name with a dot can lie inside an object.
+    let may_be_nested = |(target, embedding): (&str, &Embedding)| {
+        target.contains('.') || embedding.source.contains('.')
+    };
+    let must_flatten = !write.origin.is_derived() && schema.embeddings().any(may_be_nested);
+    let mut normalizer = Normalizer::new(None, now)?;
+    let mut flat_schema = schema.clone();
+    for (position, (id, attributes, is_patch)) in documents(write).enumerate() {
+        let mut attributes = Cow::Borrowed(attributes);
+        if must_flatten
+            && normalizer
+                .apply(&mut flat_schema, attributes.to_mut(), is_patch)
+                .is_err()
+        {
+            continue;
+        }
+        visit(position, id, &attributes, is_patch);
+    }
+    Ok(())
+}
+
 /// The id, if any, and the attributes of each document of a write, and whether it is a patch.
 fn documents(
     write: &WriteBatch,
@@ -211,7 +226,7 @@ fn documents(
 }
 
 /// The attributes of [`documents`], in the same order.
-fn documents_mut(write: &mut WriteBatch) -> Vec<&mut RawAttributes> {
+pub(super) fn documents_mut(write: &mut WriteBatch) -> Vec<&mut RawAttributes> {
     match &mut write.changes {
         WriteChanges::Documents(changes) => {
             let documents = changes.upserts.iter_mut().chain(&mut changes.patches);
