@@ -72,6 +72,55 @@ async fn document_with_ten_thousand_chunks_does_not_crowd_out_the_others() {
     .await;
 }
 
+/// A hundred rows on a line, five to a document.
+async fn hundred_rows() -> Rig {
+    let rig = Rig::new();
+    let row = |id: u64| json!({"id": id, "vector": [id, 0], "doc": id / 5, "n": id});
+    let rows = Value::from_iter((0..100).map(row));
+    rig.write(json!({"upsert_rows": rows, "distance_metric": "euclidean_squared"}))
+        .await;
+    rig
+}
+
+#[tokio::test]
+async fn pages_of_a_boosted_or_diverse_search_have_each_row_once() {
+    let rig = hundred_rows().await;
+    let nearest = json!(["vector", "ANN", [0, 0]]);
+    let boost = json!(["Saturate", ["Attribute", "n"], {"midpoint": 30}]);
+    for (query, first_id) in [
+        (json!({"rank_by": ["Sum", [nearest, boost]]}), 0),
+        (json!({"rank_by": nearest, "diversity": 0.9}), 0),
+        (
+            json!({"rank_by": nearest, "rescore_by": boost, "min_score": 0.495}),
+            30,
+        ),
+    ] {
+        for limit in [7, 10, 15] {
+            let mut found = Vec::new();
+            for offset in (0..100).step_by(limit) {
+                let page = with(&query, json!({"offset": offset, "limit": limit}));
+                found.extend(rig.ids(page).await);
+            }
+            found.sort_unstable();
+            assert_eq!(found, Vec::from_iter(first_id..100), "{query} by {limit}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn pages_of_a_grouped_fusion_have_each_group_once() {
+    let rig = hundred_rows().await;
+    let lists = [0.0, 25.25].map(|x: f64| json!({"rank_by": ["vector", "ANN", [x, 0]], "include_attributes": ["doc"], "limit": 20}));
+    let mut docs = Vec::new();
+    for offset in [0, 2, 4, 6] {
+        let page = json!({"queries": lists, "rerank_by": ["RRF"], "offset": offset, "limit": one_per_doc(2)});
+        let response = rig.query(page).await;
+        docs.extend(ids(&response["results"][0]).into_iter().map(|id| id / 5));
+    }
+    docs.sort_unstable();
+    assert_eq!(docs, Vec::from_iter(0..8));
+}
+
 async fn four_rows() -> Rig {
     let rig = Rig::new();
     let rows = json!([

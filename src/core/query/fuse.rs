@@ -1,5 +1,6 @@
 //! Fuses several result lists by rank or by score.
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
 
 use super::reply::{Dist, Row};
@@ -54,6 +55,8 @@ pub struct WordMatch {
     pub ideal_score: f64,
     /// The first rows, which have all the words.
     pub n_full_matches: usize,
+    /// The rows of each list that are fused at a time.
+    pub step: usize,
 }
 
 impl WordMatch {
@@ -74,37 +77,48 @@ impl WordMatch {
 
 /// Fuses lists, each sorted best first, ordering rows by summed score, then by id. With `words`, the first is that of a search box.
 ///
-/// A row gets the union of its attributes across lists; the first list wins a conflict.
+/// Such lists are fused in steps. A row is scored in the first step that has it, and follows the rows of earlier steps,
+/// so longer lists only add rows at the end. A row gets the union of its attributes across lists; the first list wins a conflict.
 pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse, mut words: Option<WordMatch>) -> Vec<Row> {
+    let step = words.map_or(usize::MAX, |words| words.step.max(1));
     let mut positions = HashMap::<_, usize>::new();
-    let mut fused_rows: Vec<(f64, Row)> = Vec::new();
+    // Each with the number of its step, and its sum.
+    let mut fused_rows: Vec<(usize, f64, Row)> = Vec::new();
     for (list, weight) in lists.into_iter().zip(&by.weights) {
         let scores = match words.take() {
             _ if *weight == 0.0 => continue,
             Some(words) => words.scores(&list),
-            None => scores(&list, by.by),
+            None => scores(&list, by.by, step),
         };
-        for (row, score) in list.into_iter().zip(scores) {
+        for (rank, (row, score)) in list.into_iter().zip(scores).enumerate() {
             let score = weight * score;
+            let own_step = rank / step;
             match positions.get(&row.identity()) {
                 Some(position) => {
-                    let (sum, fused_row) = &mut fused_rows[*position];
-                    *sum += score;
+                    let (first_step, sum, fused_row) = &mut fused_rows[*position];
+                    match own_step.cmp(&*first_step) {
+                        Ordering::Less => {
+                            *first_step = own_step;
+                            *sum = score;
+                        }
+                        Ordering::Equal => *sum += score,
+                        Ordering::Greater => {}
+                    }
                     join(fused_row, row);
                 }
                 None => {
                     positions.insert(row.identity(), fused_rows.len());
-                    fused_rows.push((score, row));
+                    fused_rows.push((own_step, score, row));
                 }
             }
         }
     }
-    fused_rows.sort_unstable_by(|(a, row), (b, other)| {
-        b.total_cmp(a)
+    fused_rows.sort_unstable_by(|(own_step, a, row), (other_step, b, other)| {
+        (own_step.cmp(other_step).then(b.total_cmp(a)))
             .then_with(|| (&row.id, row.namespace()).cmp(&(&other.id, other.namespace())))
     });
     let page = fused_rows.into_iter().skip(by.offset).take(by.limit);
-    page.map(|(score, row)| Row {
+    page.map(|(_, score, row)| Row {
         dist: Some(Dist::Score(score)),
         ..row
     })
@@ -120,8 +134,8 @@ fn score(row: &Row) -> f64 {
     }
 }
 
-/// The unweighted scores of one list's rows.
-fn scores(list: &[Row], by: FuseBy) -> Vec<f64> {
+/// The unweighted scores of one list's rows. Each `step` rows are scored as if the list ended with them.
+fn scores(list: &[Row], by: FuseBy, step: usize) -> Vec<f64> {
     match by {
         FuseBy::Ranks { constant } => {
             let ranks = (1_u32..).take(list.len());
@@ -130,19 +144,21 @@ fn scores(list: &[Row], by: FuseBy) -> Vec<f64> {
                 .collect()
         }
         FuseBy::Scores => {
-            let (best, last) = (
-                list.first().map_or(0.0, score),
-                list.last().map_or(0.0, score),
-            );
-            let span = best - last;
-            let normalize = |row: &Row| {
-                if span > 0.0 {
-                    (score(row) - last) / span
-                } else {
-                    1.0
-                }
-            };
-            list.iter().map(normalize).collect()
+            let best = list.first().map_or(0.0, score);
+            let mut scores = Vec::with_capacity(list.len());
+            for rows in list.chunks(step) {
+                let last = rows.last().map_or(0.0, score);
+                let span = best - last;
+                let normalize = |row: &Row| {
+                    if span > 0.0 {
+                        (score(row) - last) / span
+                    } else {
+                        1.0
+                    }
+                };
+                scores.extend(rows.iter().map(normalize));
+            }
+            scores
         }
     }
 }

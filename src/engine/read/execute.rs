@@ -92,9 +92,11 @@ pub(super) async fn run(
     let first_stats = outputs.first().map(|output| output.stats);
     let words = first_stats
         .filter(|_| request.fused.is_semantic)
-        .map(|stats| WordMatch {
+        .zip(request.fuse.as_ref())
+        .map(|(stats, fuse)| WordMatch {
             ideal_score: stats.ideal_score,
             n_full_matches: stats.n_full_matches,
+            step: request.fused.list_step(fuse.limit),
         });
     let (mut results, mut reports) = (Vec::with_capacity(outputs.len()), Vec::new());
     let (mut stats, mut next_page) = (ScanStats::default(), None);

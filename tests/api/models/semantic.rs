@@ -148,6 +148,35 @@ async fn filters_pages_facets_highlights_plans_and_reranking_work_with_it() {
 }
 
 #[tokio::test]
+async fn pages_have_each_row_or_group_once_beyond_the_first_lists() {
+    let (rig, _provider) = start().await;
+    let row = |id: u64| json!({"id": id, "text": format!("ships {id}"), "doc": id / 5});
+    let rows = Value::from_iter((0..250).map(row));
+    rig.write(json!({"schema": schema(MODEL), "upsert_rows": rows}))
+        .await;
+    let boost =
+        json!(["Sum", [["Relevance"], ["Saturate", ["Attribute", "doc"], {"midpoint": 30}]]]);
+    let grouped = json!({"total": 10, "per": {"attributes": ["doc"], "limit": 1}});
+    for (limit, group_size) in [(json!(10), 1_u64), (grouped, 5)] {
+        for rescore_by in [&Value::Null, &boost] {
+            let mut body = search("ships", true);
+            body["limit"] = limit.clone();
+            body["rescore_by"] = rescore_by.clone();
+            body["include_attributes"] = json!(["doc"]);
+            let n_groups = 250 / group_size;
+            let mut groups = Vec::new();
+            for offset in (0..n_groups).step_by(10) {
+                body["offset"] = json!(offset);
+                let page = rig.ids(body.clone()).await;
+                groups.extend(page.into_iter().map(|id| id / group_size));
+            }
+            groups.sort_unstable();
+            assert_eq!(groups, Vec::from_iter(0..n_groups), "{body}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn required_words_keep_their_synonyms_variants_and_corrections_at_every_weight() {
     let (mut rig, _provider) = start().await;
     let texts = [

@@ -89,7 +89,8 @@ pub(super) struct Query {
     boost: Option<(f64, bool)>,
     min_score: Option<f64>,
     diversity: Option<f64>,
-    candidates: usize,
+    /// `None` for the default.
+    candidates: Option<usize>,
     offset: usize,
     limit: usize,
 }
@@ -105,7 +106,7 @@ impl Query {
         );
         let boost =
             (rng.below(2) == 0).then(|| (fraction(rng), text.is_none() && rng.below(2) == 0));
-        Self {
+        let mut query = Self {
             is_search_box: text.is_some() && rng.below(2) == 0,
             vector: vector(rng, centre),
             has_all_namespaces: rng.below(2) == 0,
@@ -116,12 +117,21 @@ impl Query {
             min_score: ((text.is_some() || boost.is_some()) && rng.below(3) == 0)
                 .then(|| fraction(rng) * 1.5),
             diversity: (rng.below(4) == 0 && !is_approximate).then(|| fraction(rng)),
-            candidates: offset + limit + rng.below(30) as usize,
+            candidates: Some(offset + limit + rng.below(30) as usize),
             text,
             boost,
             offset,
             limit,
+        };
+        // Some pages lie around the end of the fewest default candidates.
+        if query.chooses()
+            && !is_approximate
+            && query.candidates.is_some_and(|n| n.is_multiple_of(4))
+        {
+            query.candidates = None;
+            query.offset += 36;
         }
+        query
     }
 
     pub(super) fn to_json(&self) -> Value {
@@ -213,9 +223,26 @@ impl Query {
             *count += 1;
             self.per.is_none_or(|limit| *count <= limit)
         });
-        if self.chooses() {
-            hits.truncate(self.candidates);
-        }
+        let n_candidates = self.candidates.unwrap_or((4 * self.limit).max(40));
+        let size = if self.chooses() {
+            n_candidates
+        } else {
+            hits.len().max(1)
+        };
+        // Each set of candidates keeps its places, though `min_score` may leave some empty.
+        let places = hits.chunks(size).flat_map(|set| {
+            let rows = self.order(set.to_vec()).into_iter().map(Some);
+            rows.chain(std::iter::repeat(None)).take(size)
+        });
+        places
+            .skip(self.offset)
+            .take(self.limit)
+            .flatten()
+            .collect()
+    }
+
+    /// Boosts, cuts off and diversifies one set of candidates.
+    fn order<'a>(&self, mut hits: Vec<(&'a Row, f64)>) -> Vec<(&'a Row, f64)> {
         if let Some((weight, _)) = self.boost {
             for (row, measure) in &mut hits {
                 let relevance = if self.text.is_some() {
@@ -232,10 +259,7 @@ impl Query {
         if let Some(weight) = self.diversity {
             hits = diversify(hits, weight, self.text.is_some() || self.boost.is_some());
         }
-        hits.into_iter()
-            .skip(self.offset)
-            .take(self.limit)
-            .collect()
+        hits
     }
 }
 

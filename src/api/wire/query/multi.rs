@@ -138,7 +138,7 @@ pub(crate) fn parse_multi(
         is_semantic: false,
     };
     match &fuse {
-        Some(fuse) => fused.limit_lists(&mut subqueries, fuse.offset.saturating_add(fuse.limit)),
+        Some(fuse) => fused.limit_lists(&mut subqueries, fuse.limit),
         None if fused.has_stage() => {
             let name = multi_query.refinement.any_given().unwrap_or("limit.per");
             let message = format!(

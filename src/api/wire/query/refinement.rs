@@ -15,7 +15,8 @@ object! {
         max_distance: Optional<'a, f64>,
         /// Orders the best rows by another score, in which `["Relevance"]` is their first score or their similarity (extension).
         rescore_by: Optional<'a, Rescore>,
-        /// The number of best rows that `rescore_by` and `diversity` choose from. Defaults to four pages, and at least 40 (extension).
+        /// The number of best rows that `rescore_by` and `diversity` choose from. Defaults to four pages, and at least 40; later pages
+        /// then choose from the next as many (extension).
         candidates: Optional<'a, RowCount>,
         /// Leaves out the rows whose final score is lower (extension).
         min_score: Optional<'a, f64>,

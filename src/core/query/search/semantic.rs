@@ -14,8 +14,6 @@ use crate::types::{NamespaceSchema, limits};
 
 /// The weight of meaning if a search asks for it without naming one.
 pub const DEFAULT_WEIGHT: f64 = 0.5;
-/// Each side ranks a multiple of this many rows, so that the pages within one multiple agree with each other.
-const DEPTH_STEP: usize = 100;
 
 fn invalid(problem: &str) -> Error {
     Error::invalid(format!("`search.semantic`: {problem}"))
@@ -85,15 +83,28 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
     if weight == 0.0 || is_blank(&text) {
         return Ok(request);
     }
-    let n_wanted = base.offset.saturating_add(base.limit);
-    let mut refinement = base.refinement.clone();
-    let max_distance = refinement
-        .as_mut()
-        .and_then(|options| options.max_distance.take());
-    let depth = (refinement.as_ref()).map_or(n_wanted, |options| options.n_candidates(n_wanted));
-    let depth = depth
-        .clamp(1, limits::QUERY_LIMIT_MAX)
-        .next_multiple_of(DEPTH_STEP);
+    let mut refinement = base.refinement.clone().unwrap_or_default();
+    let max_distance = refinement.max_distance.take();
+    let n_candidates = refinement.n_candidates(base.offset, base.limit);
+    let n_candidates = n_candidates.clamp(1, limits::QUERY_LIMIT_MAX);
+    let window = refinement.window(base.limit);
+    let fused = FusedRanking {
+        per: base.per.clone(),
+        refinement: Some(refinement).filter(|options| **options != Refinement::default()),
+        is_semantic: true,
+    };
+    let step = fused.list_step(base.limit);
+    // Each step of a list has the groups for one window.
+    let n_windows = n_candidates
+        .div_ceil(window)
+        .min(limits::QUERY_LIMIT_MAX / step);
+    let depth = if fused.per.is_some() {
+        n_windows * step
+    } else {
+        n_candidates
+            .next_multiple_of(step)
+            .min(limits::QUERY_LIMIT_MAX)
+    };
     let candidates = Query {
         limit: depth,
         offset: 0,
@@ -129,12 +140,8 @@ pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryR
         limit: base.limit,
         offset: base.offset,
     });
-    request.fused = FusedRanking {
-        per: base.per.clone(),
-        refinement: refinement.filter(|options| **options != Refinement::default()),
-        is_semantic: true,
-    };
-    request.fused.limit_lists(&mut request.subqueries, n_wanted);
+    fused.limit_lists(&mut request.subqueries, n_windows * window);
+    request.fused = fused;
     Ok(request)
 }
 

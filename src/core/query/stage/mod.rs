@@ -64,7 +64,7 @@ impl RankingStage {
         let refinement = query.refinement.as_deref().cloned().unwrap_or_default();
         let n_wanted = query.offset + query.limit;
         let (n_candidates, max) = (
-            refinement.n_candidates(n_wanted),
+            refinement.n_candidates(query.offset, query.limit),
             refinement.candidates_max(),
         );
         if n_wanted > max {
@@ -196,7 +196,21 @@ impl RankingStage {
             };
             Choice { candidate, dist }
         };
-        let mut choices: Vec<Choice> = dists.iter().enumerate().map(choice).collect();
+        let choices: Vec<Choice> = dists.iter().enumerate().map(choice).collect();
+        let end = self.offset + self.limit;
+        let size = self.refinement.window(self.limit);
+        // A window keeps its places even if `min_score` empties some, since an earlier page has not seen the next window.
+        let windows = (0..end).step_by(size).zip(choices.chunks(size));
+        let mut page = Vec::new();
+        for (start, window) in windows.skip(self.offset / size) {
+            let rows = self.order(window.to_vec(), inputs, end - start);
+            page.extend(rows.into_iter().skip(self.offset.saturating_sub(start)));
+        }
+        page
+    }
+
+    /// The first `n_rows` of a window.
+    fn order(&self, mut choices: Vec<Choice>, inputs: &[Row], n_rows: usize) -> Vec<Choice> {
         if self.refinement.rescore_by.is_some() {
             choices.sort_by(|a, b| self.relevance(b.dist).total_cmp(&self.relevance(a.dist)));
         }
@@ -205,10 +219,10 @@ impl RankingStage {
                 .retain(|choice| !matches!(choice.dist, Some(Dist::Score(score)) if score < min));
         }
         if let Some(diversity) = &self.diversity {
-            choices = diversity.choose(choices, inputs, self.offset + self.limit);
+            choices = diversity.choose(choices, inputs, n_rows);
         }
-        let page = choices.into_iter().skip(self.offset).take(self.limit);
-        page.collect()
+        choices.truncate(n_rows);
+        choices
     }
 }
 
