@@ -60,8 +60,8 @@ pub mod tenancy;
 pub mod wire;
 
 use elacsym_engine::{
-    config, db, engine, error, filter, fleet, format, models, query, rows, runtime, store,
-    telemetry, text, types,
+    access_log, config, db, engine, error, filter, fleet, format, models, query, rows, runtime,
+    store, telemetry, text, types,
 };
 use elacsym_macros::ThreadSafe;
 

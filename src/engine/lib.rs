@@ -5,6 +5,8 @@
 
 // The hidden modules are public for the server's crates.
 #[doc(hidden)]
+pub mod access_log;
+#[doc(hidden)]
 pub mod background;
 mod catalog;
 #[doc(hidden)]

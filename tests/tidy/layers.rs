@@ -32,6 +32,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("models",           "BASE config telemetry runtime store"),
     // Storage
     ("STORAGE",          "CORE IO"),
+    ("access_log",       "BASE store format"),
     // Engine
     ("peers",            "CORE IO"),
     ("namespace",        "CORE IO STORAGE peers"),
@@ -44,13 +45,13 @@ const LAYERS: &[(&str, &str)] = &[
     ("background",       "CORE IO namespace read maintain write catalog history"),
     ("engine",           "CORE IO peers namespace read maintain write catalog repair history fleet_member background"),
     ("node",             "CORE IO engine background"),
-    ("db",               "CORE IO engine background node"),
+    ("db",               "CORE IO access_log engine background node"),
     // All its files are tests, which may import any lower layer.
     ("tests",            ""),
     // Service. `files` needs `format` to import segment files. `wire` needs `runtime` for the memory meter, `rows` for stored JSON, and
     // `text` for highlights.
     ("files",            "BASE rows format"),
-    ("access",           "BASE config runtime store filter format fleet"),
+    ("access",           "BASE config runtime store filter format fleet access_log"),
     ("tenancy",          "BASE config runtime store query format engine access"),
     ("wire",             "BASE config runtime models rows text filter query format fleet engine files access tenancy"),
     ("import",           "BASE config runtime query engine db files tenancy wire"),

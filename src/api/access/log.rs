@@ -6,17 +6,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::directory::Directory;
 use super::moment::Moment;
-use crate::error::{Code, Error, ErrorKind, Fact, Result};
-use crate::format::access::{
-    self, AccessChange, AccessCheckpoint, AccessEntry, CHECKPOINTS, ENTRIES,
-};
+use crate::access_log;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::access::{self, AccessChange, AccessEntry, CHECKPOINTS};
 use crate::format::record;
-use crate::store::{Bucket, ListEntry, Ownership, create_once};
+use crate::store::Bucket;
 use crate::types::lock::{Mutex, RwLock};
 use crate::types::{Clock, Entropy, NamespaceName, Timestamp};
 
@@ -24,9 +22,6 @@ use crate::types::{Clock, Entropy, NamespaceName, Timestamp};
 const RECORDS_MAX: usize = 1_000_000;
 /// Records that a checkpoint may rewrite for each entry since the last one.
 const CHECKPOINT_RECORDS_PER_ENTRY: usize = 64;
-/// Entries that a change may lose to other servers.
-const ATTEMPTS_MAX: usize = 50;
-const READ_CONCURRENCY: usize = 32;
 
 /// A server's copy of the access log.
 #[derive(Debug)]
@@ -109,7 +104,7 @@ impl AccessLog {
         decide: impl Fn(&Directory, Timestamp) -> Result<(AccessChange, T)> + Send + Sync,
     ) -> Result<T> {
         let _guard = self.io_lock.lock().await;
-        for _ in 0..ATTEMPTS_MAX {
+        for _ in 0..access_log::ATTEMPTS_MAX {
             self.catch_up().await?;
             let timestamp = self.clock.now();
             let (change, outcome) = self.read(|directory| decide(directory, timestamp))?;
@@ -121,10 +116,8 @@ impl AccessLog {
                 action: action.to_owned(),
                 change,
             };
-            let key = access::key(ENTRIES, self.read(Directory::seq) + 1);
-            if create_once(&*self.bucket, &key, record::encode(&entry).into()).await?
-                == Ownership::Ours
-            {
+            let seq = self.read(Directory::seq) + 1;
+            if access_log::append(&*self.bucket, seq, &entry).await? {
                 self.directory.write().apply(entry.change);
                 if let Err(error) = self.checkpoint_if_due().await {
                     tracing::warn!(
@@ -135,27 +128,12 @@ impl AccessLog {
                 return Ok(outcome);
             }
         }
-        Err(Error::unavailable(format!(
-            "lost the race for the access log to other servers {ATTEMPTS_MAX} times"
-        ))
-        .with_retry_after_ms(1_000))
+        Err(access_log::contended_error())
     }
 
     /// Reads the entries with these numbers, which must exist. Errors: as `refresh`. Cancel safe.
     pub async fn entries(&self, seqs: Vec<u64>) -> Result<Vec<(u64, AccessEntry)>> {
-        let reads = stream::iter(seqs).map(|seq| async move {
-            Ok((
-                seq,
-                self.entry(seq).await?.ok_or_else(|| missing_entry(seq))?,
-            ))
-        });
-        reads.buffered(READ_CONCURRENCY).try_collect().await
-    }
-
-    async fn entry(&self, seq: u64) -> Result<Option<AccessEntry>> {
-        let key = access::key(ENTRIES, seq);
-        let bytes = self.bucket.get(&key).await?.into_bytes();
-        bytes.map(|bytes| record::decode(&key, &bytes)).transpose()
+        access_log::entries(&*self.bucket, seqs).await
     }
 
     async fn catch_up(&self) -> Result<()> {
@@ -188,64 +166,25 @@ impl AccessLog {
     }
 
     async fn follow(&self) -> Result<()> {
-        while let Some(entry) = self.entry(self.read(Directory::seq) + 1).await? {
+        while let Some(entry) =
+            access_log::entry(&*self.bucket, self.read(Directory::seq) + 1).await?
+        {
             self.directory.write().apply(entry.change);
         }
         Ok(())
     }
 
-    /// Reads the newest checkpoint and lists the entries after it. A gap must not pass for the end: it could revive revoked keys.
+    /// Replaces the directory with that of the newest checkpoint and the entries after it.
     async fn load(&self) -> Result<()> {
-        let checkpoints = self.bucket.list(CHECKPOINTS, None, None).await?;
-        let list_entries_after = |seq| async move {
-            let start_key = access::key(ENTRIES, seq);
-            Ok::<_, Error>(self.bucket.list(ENTRIES, Some(&start_key), None).await?)
-        };
-        let newest_key = checkpoints.last().map(|object| object.key.as_str());
-        let newest_seq = newest_key.and_then(|key| access::parse_key(CHECKPOINTS, key));
-        let newest_seq = newest_seq.unwrap_or(0);
-        // The newest checkpoint is nearly always readable, so the listing need not wait for it.
-        let (checkpoint, mut objects) = futures::try_join!(
-            self.newest_checkpoint(&checkpoints),
-            list_entries_after(newest_seq)
-        )?;
+        let (checkpoint, changes) = access_log::load(&*self.bucket).await?;
         let mut directory = checkpoint.map(Directory::from).unwrap_or_default();
         let base_seq = directory.seq();
-        if base_seq != newest_seq {
-            objects = list_entries_after(base_seq).await?;
-        }
-        let seqs = objects
-            .iter()
-            .filter_map(|object| access::parse_key(ENTRIES, &object.key));
-        let seqs: Vec<u64> = seqs.collect();
-        if let Some((expected_seq, _)) = (base_seq + 1..)
-            .zip(&seqs)
-            .find(|(expected_seq, listed_seq)| expected_seq != *listed_seq)
-        {
-            return Err(missing_entry(expected_seq));
-        }
-        for (_, entry) in self.entries(seqs).await? {
-            directory.apply(entry.change);
+        for change in changes {
+            directory.apply(change);
         }
         self.checkpoint_seq.store(base_seq, Ordering::Relaxed);
         *self.directory.write() = directory;
         Ok(())
-    }
-
-    async fn newest_checkpoint(&self, listing: &[ListEntry]) -> Result<Option<AccessCheckpoint>> {
-        for object in listing.iter().rev() {
-            let Some(bytes) = self.bucket.get(&object.key).await?.into_bytes() else {
-                continue;
-            };
-            match record::decode::<AccessCheckpoint>(&object.key, &bytes) {
-                Ok(checkpoint) => return Ok(Some(checkpoint)),
-                Err(error) => tracing::warn!(
-                    error = error.chain(),
-                    "ignoring a checkpoint of the access log"
-                ),
-            }
-        }
-        Ok(None)
     }
 
     /// Writes a checkpoint if one is due, and deletes all but it and the one before.
@@ -299,12 +238,4 @@ fn check_capacity(directory: &Directory, change: &AccessChange) -> Result<()> {
     } else {
         Ok(())
     }
-}
-
-fn missing_entry(seq: u64) -> Error {
-    let key = access::key(ENTRIES, seq);
-    Error::corrupted(format!(
-        "object `{key}` is missing from the access log: see docs/recovery.md"
-    ))
-    .with_fact(Fact::Object(key))
 }

@@ -74,7 +74,7 @@ impl Import for Namespace {
                 settings,
                 name,
             };
-            load(&target, options, upload).await
+            self.guarded(load(&target, options, upload)).await
         }
         .boxed()
     }

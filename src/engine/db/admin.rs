@@ -116,7 +116,7 @@ impl Namespace {
     /// Errors: `Conflict` if the name is in use; `NotFound` or `Gone` if there is nothing to restore.
     pub async fn undelete(&self) -> Result<()> {
         let (engine, name) = self.target()?;
-        engine.undelete(&name).await
+        self.guarded(engine.undelete(&name)).await
     }
 }
 

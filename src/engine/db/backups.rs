@@ -67,20 +67,18 @@ impl Backups {
     /// Replaces all documents of the namespace with those of a backup, in one commit. Creates the namespace if it is missing.
     pub async fn restore(&self, backup: &str) -> Result<CopyReport> {
         let (engine, name) = self.namespace.target()?;
-        engine
-            .backups()
-            .restore(&name, backup, self.url(), None)
-            .await
+        let restore = engine.backups().restore(&name, backup, self.url(), None);
+        self.namespace.guarded(restore).await
     }
 
     /// Restores a backup as the new namespace `target`. Errors: `Conflict` if another namespace has that name.
     pub async fn restore_to(&self, backup: &str, target: &str) -> Result<CopyReport> {
         let (engine, name) = self.namespace.target()?;
         let target = NamespaceName::parse(target)?;
-        engine
+        let restore = engine
             .backups()
-            .restore(&name, backup, self.url(), Some(&target))
-            .await
+            .restore(&name, backup, self.url(), Some(&target));
+        self.namespace.guarded(restore).await
     }
 
     /// Deletes a backup, and the files that no other shares.

@@ -71,7 +71,7 @@ impl Namespace {
             changes: WriteChanges::Operations(operations),
             ..Write::new().into_batch()?
         };
-        engine.write(&name, batch, None).await
+        self.guarded(engine.write(&name, batch, None)).await
     }
 
     /// Sets attributes of a document, including vectors. Errors: `NotFound` if it does not exist or is hidden.

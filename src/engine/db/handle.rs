@@ -3,13 +3,14 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use super::access::LibraryAccess;
 use super::document::{Document, Literal};
 use super::hit::Hit;
 use super::load;
 use super::options::Options;
 use super::write::Write;
 use crate::config::Settings;
-use crate::engine::{BulkLoad, Engine};
+use crate::engine::{BulkLoad, CreationGuard, Engine, with_creation_guard};
 use crate::error::{Error, Result};
 use crate::node::{Node, Parts};
 use crate::query::request;
@@ -25,6 +26,7 @@ use crate::types::write::WriteOutcome;
 pub struct Elacsym {
     pub(super) node: Arc<Node>,
     settings: Arc<Settings>,
+    access: Arc<LibraryAccess>,
 }
 
 impl Elacsym {
@@ -44,9 +46,11 @@ impl Elacsym {
     /// Wraps a node that its caller has put together.
     #[doc(hidden)]
     pub fn of_node(node: Node, settings: Settings) -> Self {
+        let access = Arc::new(LibraryAccess::new(node.engine()));
         Self {
             node: Arc::new(node),
             settings: Arc::new(settings),
+            access,
         }
     }
 
@@ -95,7 +99,8 @@ impl Elacsym {
 /// A named set of documents with one schema. Cheap to clone.
 ///
 /// Operations fail with `InvalidRequest` for invalid input, `NotFound` for a missing namespace and `Unavailable` if the store
-/// is. All are cancel safe: a cancelled change may still take effect.
+/// is, and with `Conflict` if they would create a namespace under the name of a server's alias. All are cancel safe: a cancelled
+/// change may still take effect.
 #[derive(Debug, Clone)]
 pub struct Namespace {
     db: Elacsym,
@@ -116,7 +121,7 @@ impl Namespace {
     pub async fn write(&self, write: impl Into<Write>) -> Result<WriteOutcome> {
         let (engine, name) = self.target()?;
         let (batch, key) = write.into().into_keyed_batch()?;
-        engine.write(&name, batch, key).await
+        self.guarded(engine.write(&name, batch, key)).await
     }
 
     /// Upserts any number of documents in bounded memory and returns their count. The last document with an id wins.
@@ -139,7 +144,9 @@ impl Namespace {
     {
         let (engine, name) = self.target()?;
         let mut bulk = BulkLoad::new(engine.writer(), &name);
-        let count = load::write_batches(&mut bulk, documents).await;
+        let count = self
+            .guarded(load::write_batches(&mut bulk, documents))
+            .await;
         // A failed flush concerns earlier documents than any other error.
         bulk.flush().await.and(count)
     }
@@ -158,6 +165,13 @@ impl Namespace {
     pub fn engine_parts(&self) -> Result<(&Node, &Settings, NamespaceName)> {
         let (_, name) = self.target()?;
         Ok((&self.db.node, &self.db.settings, name))
+    }
+
+    /// Runs a call that may create a namespace, which then cannot take the name of an alias.
+    #[doc(hidden)]
+    pub fn guarded<F: Future>(&self, call: F) -> impl Future<Output = F::Output> {
+        let guard: Arc<dyn CreationGuard> = Arc::<LibraryAccess>::clone(&self.db.access);
+        with_creation_guard(Some(guard), call)
     }
 
     pub(super) fn target(&self) -> Result<(&Engine, NamespaceName)> {

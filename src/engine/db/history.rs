@@ -22,10 +22,8 @@ impl Namespace {
     /// Errors: `Conflict` if this namespace exists.
     pub async fn branch_from(&self, source: &str) -> Result<CopyReport> {
         let (engine, name) = self.target()?;
-        engine
-            .history()
-            .branch(&name, &NamespaceName::parse(source)?)
-            .await
+        let source = NamespaceName::parse(source)?;
+        self.guarded(engine.history().branch(&name, &source)).await
     }
 
     /// Creates this namespace with its own copies of the files of `source`. The option `remote.allowed_urls` must allow another
@@ -35,7 +33,8 @@ impl Namespace {
     pub async fn copy_from(&self, source: &str, location: Location) -> Result<CopyReport> {
         let (engine, name) = self.target()?;
         let source = NamespaceName::parse(source)?;
-        engine.history().copy(&name, &source, &location).await
+        let copy = engine.history().copy(&name, &source, &location);
+        self.guarded(copy).await
     }
 
     /// Applies the changes that a branch of this namespace has made since the branching or its last merge. A large merge takes
@@ -93,10 +92,10 @@ impl Namespace {
     pub async fn restore_snapshot_to(&self, snapshot: &str, target: &str) -> Result<CopyReport> {
         let (engine, name) = self.target()?;
         let target = NamespaceName::parse(target)?;
-        engine
+        let restore = engine
             .history()
-            .restore_snapshot(&name, snapshot, Some(&target))
-            .await
+            .restore_snapshot(&name, snapshot, Some(&target));
+        self.guarded(restore).await
     }
 
     /// Deletes the documents that match a filter, and removes them from the namespace's files, history and caches. The report names

@@ -4,6 +4,7 @@
 //! the command line. Read `handle.rs` first; `batch.rs`, `reads.rs`, `feed.rs`, `history.rs`, `backups.rs` and `admin.rs` extend its
 //! `Namespace`.
 
+mod access;
 mod admin;
 mod aggregation;
 mod attribute;

@@ -1,6 +1,7 @@
 //! The embedding API, used as a program uses it.
 
 mod admin;
+mod aliases;
 mod batch;
 mod feed;
 mod history;
