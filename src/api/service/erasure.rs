@@ -12,7 +12,6 @@ use crate::engine::{
 };
 use crate::error::Result;
 use crate::format::access::{AccessChange, ErasureRecord, Role};
-use crate::types::NamespaceName;
 
 impl Tenant {
     /// Returns a tenant whose restores and merges may, or may not, bring back erased documents.
@@ -39,7 +38,11 @@ impl Tenant {
             let work_progress = Arc::clone(&progress);
             let operation = self.begin(|engine, name| async move {
                 if !request.dry_run {
-                    caller.record_erasure("begin_erasure", &name, None).await?;
+                    let start = ErasureRecord {
+                        namespace: name.to_string(),
+                        rows: None,
+                    };
+                    caller.record_erasure("begin_erasure", start).await?;
                 }
                 let report = engine
                     .history()
@@ -71,33 +74,17 @@ impl Caller {
     /// Records the end of an erasure in each of its namespaces. Unless it was idle there, all servers then empty their caches.
     async fn announce_erasure(&self, engine: &Engine, report: &ErasureReport) -> Result<()> {
         for erased in &report.namespaces {
-            let rows = (!erased.rewritten.is_idle).then_some(erased.rows);
-            self.record_erasure(ErasureRecord::END_ACTION, &erased.name, rows)
+            self.record_erasure(ErasureRecord::END_ACTION, erased.end_record())
                 .await?;
         }
         let access_seq = self.service().tenancy().log.read(Directory::erasure_seq);
-        let admin = engine.admin();
-        for erased in &report.namespaces {
-            // The erasure is complete. Without the note, the next one only empties the caches again.
-            if let Err(error) = admin
-                .note_announcement(&erased.name, &erased.rewritten, access_seq)
-                .await
-            {
-                tracing::warn!(namespace = %erased.name, error = %error.chain(), "end of an erasure was not noted in its namespace");
-            }
-        }
+        engine.admin().note_announcement(report, access_seq).await;
         Ok(())
     }
 
     /// Appends an entry to the audit log. One with `rows` makes all servers empty their caches.
-    async fn record_erasure(
-        &self,
-        action: &str,
-        name: &NamespaceName,
-        rows: Option<u64>,
-    ) -> Result<()> {
-        let namespace = name.to_string();
-        let change = AccessChange::Erasure(ErasureRecord { namespace, rows });
+    async fn record_erasure(&self, action: &str, record: ErasureRecord) -> Result<()> {
+        let change = AccessChange::Erasure(record);
         let log = &self.service().tenancy().log;
         log.commit((self.name(), action), |_, _| Ok((change.clone(), ())))
             .await

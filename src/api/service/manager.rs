@@ -3,12 +3,10 @@
 use elacsym_engine::{Elacsym, Namespace, Options};
 
 use crate::error::{Error, Result};
+use crate::format::access::LIBRARY_ACTOR;
 use crate::tenancy::{Tenancy, TenantStats};
 use crate::types::NamespaceName;
 use crate::types::quota::Quotas;
-
-/// The actor in the audit log.
-const ACTOR: &str = "(library)";
 
 /// A database whose namespaces have names, quotas and usage, which it shares with the servers on its store.
 ///
@@ -64,7 +62,7 @@ impl Namespaces {
         let quotas = check_quotas(quotas.unwrap_or(self.tenancy.default_quotas()))?;
         self.tenancy
             .create(
-                ACTOR,
+                LIBRARY_ACTOR,
                 &NamespaceName::parse(id)?,
                 Some(display_name),
                 quotas,
@@ -77,7 +75,7 @@ impl Namespaces {
     pub async fn set_quotas(&self, id: &str, quotas: Quotas) -> Result<()> {
         let (id, quotas) = (NamespaceName::parse(id)?, check_quotas(quotas)?);
         self.tenancy
-            .set_quotas(ACTOR, &id, |_| quotas)
+            .set_quotas(LIBRARY_ACTOR, &id, |_| quotas)
             .await
             .map(drop)
     }
@@ -89,7 +87,9 @@ impl Namespaces {
 
     /// Deletes a namespace permanently, with its quotas and usage. Errors: `NotFound`.
     pub async fn delete(&self, id: &str) -> Result<()> {
-        self.tenancy.delete(ACTOR, &NamespaceName::parse(id)?).await
+        self.tenancy
+            .delete(LIBRARY_ACTOR, &NamespaceName::parse(id)?)
+            .await
     }
 
     /// Stores the usage, and closes the database.

@@ -17,6 +17,8 @@ pub const ENTRIES: &str = "access/log/";
 pub const CHECKPOINTS: &str = "access/checkpoints/";
 /// Prefix of the records of all creators.
 pub const CREATORS: &str = "access/creators/";
+/// The actor of the entries that a program with the Rust library makes.
+pub const LIBRARY_ACTOR: &str = "(library)";
 
 /// The prefix of a creator's records, which list oldest first. The name is hashed, since a token's subject may be any text.
 pub fn creator_prefix(creator: &str) -> String {

@@ -174,6 +174,10 @@ impl Namespace {
         with_creation_guard(Some(guard), call)
     }
 
+    pub(super) fn access(&self) -> &LibraryAccess {
+        &self.db.access
+    }
+
     pub(super) fn target(&self) -> Result<(&Engine, NamespaceName)> {
         Ok((self.db.engine()?, NamespaceName::parse(&self.name)?))
     }

@@ -98,15 +98,15 @@ impl Namespace {
         self.guarded(restore).await
     }
 
-    /// Deletes the documents that match a filter, and removes them from the namespace's files, history and caches. The report names
-    /// the snapshots, branches and backups that still hold them.
+    /// Deletes the documents that match a filter, and removes them from the namespace's files, history and caches, also those of the
+    /// bucket's servers. The report names the snapshots, branches and backups that still hold them. After an error, call it again.
     pub async fn erase(&self, filter: Filter) -> Result<ErasureReport> {
         let (engine, name) = self.target()?;
         let request = Erase::new(filter.into_tree()?);
-        engine
-            .history()
-            .erase(&name, &request, &Arc::default())
-            .await
+        let progress = Arc::default();
+        let report = engine.history().erase(&name, &request, &progress).await?;
+        self.access().announce_erasure(&report).await?;
+        Ok(report)
     }
 
     /// Takes back all writes after a point. Errors: `Gone` if the log does not reach back that far.

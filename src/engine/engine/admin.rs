@@ -8,8 +8,9 @@ use crate::catalog::Catalog;
 use crate::catalog::ReapReport;
 use crate::error::{Error, Result};
 use crate::format::retention::RetentionPeriod;
+use crate::history::ErasureReport;
 use crate::lsm::state::Lifecycle;
-use crate::maintain::erasure::{ErasureWork, note_announcement};
+use crate::maintain::erasure::note_announcement;
 use crate::maintain::{self, GcReport};
 use crate::namespace::NodeState;
 use crate::namespace::not_found;
@@ -100,19 +101,19 @@ impl Admin {
     }
 
     /// Notes that entry `access_seq` of the access log has told all servers to empty their caches after an erasure, so that the next
-    /// erasure need not, unless the namespace changes. Errors: `NotFound`, `Unavailable`.
+    /// erasure need not, unless its namespace changes.
     #[boxed]
-    pub async fn note_announcement(
-        &self,
-        name: &NamespaceName,
-        work: &ErasureWork,
-        access_seq: u64,
-    ) -> Result<()> {
-        let note = |namespace| {
-            let work = work.clone();
-            async move { note_announcement(&namespace, &work, access_seq).await }
-        };
-        self.catalog.with_namespace(name, note).await
+    pub async fn note_announcement(&self, report: &ErasureReport, access_seq: u64) {
+        for erased in &report.namespaces {
+            let note = |namespace| {
+                let work = erased.rewritten.clone();
+                async move { note_announcement(&namespace, &work, access_seq).await }
+            };
+            // The erasure is complete. Without the note, the next one only empties the caches again.
+            if let Err(error) = self.catalog.with_namespace(&erased.name, note).await {
+                tracing::warn!(namespace = %erased.name, error = %error.chain(), "end of an erasure was not noted in its namespace");
+            }
+        }
     }
 
     /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.

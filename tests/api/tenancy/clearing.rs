@@ -85,6 +85,33 @@ async fn no_level_of_consistency_returns_an_erased_document_from_a_stale_tail() 
 }
 
 #[tokio::test]
+async fn erasure_through_the_library_makes_the_servers_of_its_bucket_empty_their_caches()
+-> elacsym_engine::Result<()> {
+    use elacsym_engine::{Document, Elacsym, Filter, Options};
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().to_str().expect("a path");
+    let db = Elacsym::open(path, Options::default().threads(1)).await?;
+    let namespace = db.namespace("t");
+    namespace
+        .write([Document::new(1), Document::new(2)])
+        .await?;
+    let directory = LocalBucket::open(folder.path()).await.expect("a bucket");
+    let mut reader = server(Rig::on(Arc::new(directory), |_| {})).await;
+    assert_eq!(ids(&reader.query(OPERATOR, all_rows()).await.ok()), [1, 2]);
+    namespace.erase(Filter::eq("id", 1)).await?;
+    assert_eq!(last_announcement(&mut reader.rig).await, 1);
+    pass_refresh_interval(&reader);
+    let eventual = all_rows_at(json!({"level": "eventual"}));
+    assert_eq!(ids(&reader.query(OPERATOR, eventual).await.ok()), [2]);
+    let audit = reader.admin("GET", "/v1/admin/audit", Value::Null).await;
+    let entry = json!({"action": "erase", "actor": "(library)", "rows_erased": 1});
+    assert_includes(&audit["entries"], json!([entry]));
+    db.close().await;
+    Ok(())
+}
+
+#[tokio::test]
 async fn erased_tail_leaves_the_memory_of_a_server_that_never_reads_it_again() {
     for is_deleted in [false, true] {
         let (writer, reader) = writer_and_reader(Arc::new(ObjectBucket::memory())).await;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::format::access::ErasureRecord;
 use crate::maintain::erasure::ErasureWork;
 use crate::types::NamespaceName;
 
@@ -29,6 +30,17 @@ pub struct ErasedNamespace {
     pub rows: u64,
     /// The files.
     pub rewritten: ErasureWork,
+}
+
+impl ErasedNamespace {
+    /// The record of its end for the access log. Unless the erasure was idle, it makes all servers empty their caches.
+    #[doc(hidden)]
+    pub fn end_record(&self) -> ErasureRecord {
+        ErasureRecord {
+            namespace: self.name.to_string(),
+            rows: (!self.rewritten.is_idle).then_some(self.rows),
+        }
+    }
 }
 
 /// The kind of a [`Holder`].
