@@ -40,7 +40,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("catalog",          "CORE IO STORAGE namespace maintain"),
     ("write",            "CORE IO segment peers namespace read maintain catalog"),
     ("repair",           "CORE IO STORAGE namespace maintain catalog"),
-    ("history",          "CORE IO STORAGE namespace read maintain write catalog"),
+    ("history",          "CORE IO STORAGE access_log namespace read maintain write catalog"),
     ("fleet_member",     "CORE IO peers namespace read maintain write catalog"),
     ("background",       "CORE IO namespace read maintain write catalog history"),
     ("engine",           "CORE IO peers namespace read maintain write catalog repair history fleet_member background"),

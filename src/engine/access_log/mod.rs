@@ -2,6 +2,8 @@
 //!
 //! Must not know: the meaning of keys and tenants, which `elacsym-api` keeps. Format: `docs/format/access.md`.
 
+use std::collections::BTreeSet;
+
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::error::{Error, Fact, Result};
@@ -10,10 +12,13 @@ use crate::format::access::{
 };
 use crate::format::record;
 use crate::store::{Bucket, ListEntry, Ownership, create_once};
+use crate::types::NamespaceName;
 
 /// Entries that a change may lose to other writers.
 pub const ATTEMPTS_MAX: usize = 50;
 const READ_CONCURRENCY: usize = 32;
+/// Entries that a search of the whole log holds at a time.
+const SEARCH_BATCH_ENTRIES: usize = 1_024;
 
 /// Reads an entry; `None` beyond the end of the log. Errors: `Unavailable`; `Corrupted` naming the entry. Cancel safe.
 pub async fn entry(bucket: &dyn Bucket, seq: u64) -> Result<Option<AccessEntry>> {
@@ -57,6 +62,26 @@ pub async fn load(bucket: &dyn Bucket) -> Result<(Option<AccessCheckpoint>, Vec<
     let later_entries = entries(bucket, seqs).await?.into_iter();
     let changes = later_entries.map(|(_, entry)| entry.change);
     Ok((checkpoint, changes.collect()))
+}
+
+/// The namespaces that an alias has ever stood for. Reads the whole log. Errors: as [`entry`]. Cancel safe.
+pub(crate) async fn alias_targets(
+    bucket: &dyn Bucket,
+    alias: &NamespaceName,
+) -> Result<BTreeSet<NamespaceName>> {
+    let last_seq = list_entries_after(bucket, 0).await?.pop().unwrap_or(0);
+    let mut targets = BTreeSet::new();
+    for first_seq in (1..=last_seq).step_by(SEARCH_BATCH_ENTRIES) {
+        let seqs = Vec::from_iter((first_seq..=last_seq).take(SEARCH_BATCH_ENTRIES));
+        for (_, found) in entries(bucket, seqs).await? {
+            if let AccessChange::PutAlias(change) = found.change
+                && change.name == alias.as_str()
+            {
+                targets.insert(NamespaceName::parse(&change.namespace)?);
+            }
+        }
+    }
+    Ok(targets)
 }
 
 /// Creates entry `seq`, unless another writer has. Returns whether it did. Errors: `Unavailable`, `OutcomeUnknown`.

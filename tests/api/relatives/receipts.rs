@@ -282,6 +282,42 @@ async fn erasure_by_an_alias_reaches_the_namespace_that_had_its_name() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn erasure_by_an_alias_lists_its_earlier_namespaces_and_changes_none() {
+    let story = Story::new();
+    for name in ["purged", "deleted", "kept", "current", "unrelated"] {
+        story.put(name, 1, "ann").await;
+    }
+    for name in ["purged", "deleted", "kept", "current"] {
+        let alias = json!({"namespace": name});
+        story.0.ok("PUT", "/v1/aliases/books", alias).await;
+    }
+    let other_alias = json!({"namespace": "unrelated"});
+    story.0.ok("PUT", "/v1/aliases/other", other_alias).await;
+    story.back_up("purged").await;
+    story.purge("purged").await;
+    story.delete("deleted").await;
+    story.snapshot("kept").await;
+    let earlier = [
+        "backup purged/bak?",
+        "branch kept?",
+        "deleted_namespace deleted?",
+        "snapshot kept/snap?",
+    ];
+    for request in [of_ann(ALL_OPTIONS), of_first_id(ALL_OPTIONS)] {
+        assert_receipt(&story.erase("books", request).await, &[], &earlier);
+    }
+    assert_eq!(story.users("kept").await, ["ann"]);
+
+    story.post("deleted", "undelete", json!({})).await;
+    for name in ["deleted", "kept"] {
+        story.purge(name).await;
+    }
+    let backup = "/v1/namespaces/purged/backups/bak";
+    story.0.ok("DELETE", backup, Value::Null).await;
+    assert_receipt(&story.erase("books", of_ann(&[])).await, &[], &[]);
+}
+
 #[tokio::test]
 async fn every_bucket_with_backups_is_searched_and_only_that_of_the_request_is_changed() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -166,7 +166,7 @@ impl Account<'_> {
         let is_reached = match kinship {
             Kinship::Lineage => reaches_relatives,
             Kinship::Namesake => true,
-            Kinship::Bystander | Kinship::Possible => false,
+            Kinship::Bystander | Kinship::Possible | Kinship::EarlierTarget => false,
         };
         if is_reached && reach == Reach::Erase && !self.family.is_live(backup.namespace) {
             repository.mark_outdated(backup, *is_chosen).await?;

@@ -155,6 +155,7 @@ impl<'a> Discovery<'a> {
         own_id: NamespaceId,
         request: &Erase,
         own_names: &BTreeMap<NamespaceName, BTreeSet<NamespaceId>>,
+        earlier_targets: &BTreeSet<NamespaceName>,
         markers: &BTreeMap<NamespaceName, Vec<ErasureMarker>>,
     ) -> Result<BTreeMap<NamespaceId, Member>> {
         let relatives = self.lineage.relatives(own_id);
@@ -168,6 +169,10 @@ impl<'a> Discovery<'a> {
         if request.is_by_operator {
             bystanders.extend(own_names.values().flatten());
         }
+        let targets = (self.names.iter()).filter(|(_, name)| earlier_targets.contains(*name));
+        let predecessors: Vec<NamespaceId> = targets
+            .flat_map(|(id, _)| self.lineage.relatives(*id))
+            .collect();
         let possible = self.possible_relatives(&relatives, markers).await?;
         let mut kinships = BTreeMap::new();
         for (ids, kinship) in [
@@ -175,6 +180,7 @@ impl<'a> Discovery<'a> {
             (namesakes, Kinship::Namesake),
             (bystanders, Kinship::Bystander),
             (possible, Kinship::Possible),
+            (predecessors, Kinship::EarlierTarget),
         ] {
             for id in ids {
                 kinships.entry(id).or_insert(kinship);

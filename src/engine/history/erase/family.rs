@@ -1,4 +1,4 @@
-//! Finds the namespaces that may have documents of another: through its lineage, or through an earlier use of its name.
+//! Finds the namespaces that may have documents of another: through its lineage, an earlier use of its name, or its alias.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,6 +49,7 @@ impl Family {
         catalog: &Catalog,
         namespace: &Arc<Namespace>,
         request: &Erase,
+        earlier_targets: &BTreeSet<NamespaceName>,
         stops_forks: bool,
     ) -> Result<Self> {
         let locations = Locations::open(&catalog.shared, &namespace.name, request).await?;
@@ -66,11 +67,18 @@ impl Family {
             own_names.insert(name.clone(), catalog.retired_incarnations(name).await?);
         }
         let names = (locations.names.iter().chain(markers.keys())).chain(own_names.keys());
+        let names = names.chain(earlier_targets);
         discovery.visit_names(names.cloned().collect()).await?;
         discovery.visit(dropped.iter().copied().collect()).await?;
         discovery.add_restores(&markers).await?;
         let members = discovery
-            .members(namespace.id(), request, &own_names, &markers)
+            .members(
+                namespace.id(),
+                request,
+                &own_names,
+                earlier_targets,
+                &markers,
+            )
             .await?;
         let mut present = vec![(namespace.id(), Presence::Open(Arc::clone(namespace)))];
         let others = (members.iter()).filter(|(id, _)| **id != namespace.id());

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::Doubt;
 use crate::types::{NamespaceId, NamespaceName};
 
 /// The relation of an incarnation to the namespace of a request, which decides what the options may do to it.
@@ -15,6 +16,19 @@ pub(super) enum Kinship {
     Bystander,
     /// The incarnation may belong to the lineage, and is never changed.
     Possible,
+    /// The alias of the request has stood for the name of the incarnation, or of a relative. It is never changed.
+    EarlierTarget,
+}
+
+impl Kinship {
+    /// The reason for which a receipt lists such a namespace, if the relation does not tell.
+    pub(super) fn doubt(self) -> Option<Doubt> {
+        match self {
+            Self::Lineage | Self::Namesake | Self::Bystander => None,
+            Self::Possible => Some(Doubt::UnknownLineage),
+            Self::EarlierTarget => Some(Doubt::EarlierTarget),
+        }
+    }
 }
 
 /// An incarnation of the family, which may be gone but for its backups.

@@ -35,9 +35,9 @@ use crate::maintain::erasure::{ErasureProgress, ErasureWork, commit_mark, cut_hi
 use crate::namespace::{Namespace, View};
 use crate::types::filter::Filter;
 use crate::types::system::Cutoffs;
-use crate::types::{DocId, NamespaceId, Timestamp, WalSeq};
+use crate::types::{DocId, NamespaceId, NamespaceName, Timestamp, WalSeq};
 use crate::write::{self, Replacement};
-use crate::{filter, maintain, read};
+use crate::{access_log, filter, maintain, read};
 
 /// Documents of one namespace that a request may erase. Their ids stay in memory, to be looked for in snapshots and backups.
 const DOCUMENTS_MAX: usize = 1_000_000;
@@ -79,6 +79,24 @@ async fn find_documents(
     }
 }
 
+/// The other namespaces that the alias of a request has stood for. Errors: `Unavailable`, `Corrupted`.
+async fn earlier_targets(
+    catalog: &Catalog,
+    namespace: &Namespace,
+    request: &Erase,
+) -> Result<BTreeSet<NamespaceName>> {
+    let Some(alias) = &request.alias else {
+        return Ok(BTreeSet::new());
+    };
+    let targets = access_log::alias_targets(&*catalog.shared.bucket, alias).await;
+    let within = |error: Error| {
+        error.within(&format!("cannot list the earlier namespaces of alias `{alias}`, so erase by each namespace's own name"))
+    };
+    let mut targets = targets.map_err(within)?;
+    targets.remove(&namespace.name);
+    Ok(targets)
+}
+
 /// Erases the documents of a request. Errors: `InvalidRequest`; as `write` and `compact`. Cancel safe when run on its own task.
 pub(crate) async fn erase(
     catalog: &Arc<Catalog>,
@@ -88,12 +106,13 @@ pub(crate) async fn erase(
 ) -> Result<ErasureReport> {
     progress.begin("finding the documents", 1);
     check_settings(namespace, request).await?;
+    let earlier_targets = earlier_targets(catalog, namespace, request).await?;
     let mut targets = vec![Arc::clone(namespace)];
     // A filter misses the other versions of its documents, which only their ids lead to.
     let needs_ids = !request.dry_run && !is_by_id(&request.filter);
     let mut first_family = None;
     if request.erases_branches || needs_ids {
-        let family = Family::find(catalog, namespace, request, false).await?;
+        let family = Family::find(catalog, namespace, request, &BTreeSet::new(), false).await?;
         let is_target = |relative: &&Arc<Namespace>| {
             request.erases_branches
                 && relative.id() != namespace.id()
@@ -158,7 +177,14 @@ pub(crate) async fn erase(
     }
     // Only now, so that no branch, snapshot or backup that was made meanwhile is missed.
     progress.begin("searching snapshots and backups", 1);
-    let family = Family::find(catalog, namespace, request, !request.dry_run).await?;
+    let family = Family::find(
+        catalog,
+        namespace,
+        request,
+        &earlier_targets,
+        !request.dry_run,
+    )
+    .await?;
     let survey = Survey::new(&catalog.shared, request, &family, &run.ids);
     let account = Account {
         catalog,

@@ -114,6 +114,8 @@ pub enum Doubt {
     ObjectVersions,
     /// The bucket keeps deleted objects by default, and no response tells whether it does.
     SoftDeletion,
+    /// The alias of the request has stood for the namespace, or for one of its relatives.
+    EarlierTarget,
 }
 
 impl fmt::Display for Doubt {
@@ -146,6 +148,9 @@ impl fmt::Display for Doubt {
             }
             Self::UnknownLineage => {
                 "the restore of a backup may have linked it to the erased namespace: if so, send the erasure to it too"
+            }
+            Self::EarlierTarget => {
+                "the alias stood for this namespace or a relative earlier, and no option reaches those: send the erasure to it by its own name, after an undelete if need be, or delete this holder permanently"
             }
             Self::ObjectVersions => {
                 "the bucket has versioning, and keeps deleted objects: delete its noncurrent versions"

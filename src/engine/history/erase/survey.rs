@@ -174,7 +174,9 @@ impl<'a> Survey<'a> {
                         .await?
                 }
                 view if view.state.life == Lifecycle::Dropped => {
-                    let mut finding = unsearched(HolderKind::DeletedNamespace, None);
+                    let is_earlier_target = member.kinship == Kinship::EarlierTarget;
+                    let doubt = is_earlier_target.then_some(Doubt::EarlierTarget);
+                    let mut finding = unsearched(HolderKind::DeletedNamespace, doubt);
                     finding.handle =
                         Handle::DeletedNamespace(Arc::clone(namespace), member.kinship);
                     finding.suspicions = vec![Suspicion::new(id, view.seq, Suspect::Namespace)];
@@ -208,9 +210,7 @@ impl<'a> Survey<'a> {
         if self.is_suspect(name, id, view.seq, &[Suspect::Namespace]) {
             evidence.doubt_if_clean(Doubt::EarlierErasure);
         }
-        if kinship == Kinship::Possible {
-            evidence.doubt = evidence.doubt.or(Some(Doubt::UnknownLineage));
-        }
+        evidence.doubt = evidence.doubt.or(kinship.doubt());
         let holder = Holder::new(HolderKind::Branch, name, None);
         let suspicion = Suspicion::new(id, view.seq, Suspect::Namespace);
         let mut finding = evidence.into_finding(holder, Handle::Fixed, vec![suspicion]);
@@ -393,8 +393,7 @@ impl<'a> Survey<'a> {
             }
             rows => Evidence {
                 rows,
-                doubt: (has_matches && kinship == Kinship::Possible)
-                    .then_some(Doubt::UnknownLineage),
+                doubt: if has_matches { kinship.doubt() } else { None },
                 needs_ids: false,
             },
         })
