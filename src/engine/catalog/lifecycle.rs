@@ -9,7 +9,6 @@ use std::sync::Arc;
 use super::name::{self, NameBinding};
 use super::{Attempt, Catalog};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
-use crate::format::path;
 use crate::format::record::NameRecord;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
@@ -136,11 +135,6 @@ impl Catalog {
                 return Ok(Attempt::Again);
             }
             Lifecycle::Dropped => {}
-        }
-        // A pin in the log defers the entry that ends it, so only the marker shows that such a namespace was purged.
-        let purge_marker = path::dropped(purge_marker_time(&state), id);
-        if !state.pins.is_empty() && !bucket.get(&purge_marker).await?.is_missing() {
-            return Err(reaped_error(name));
         }
         quotas.check_dimensions(&state.schema)?;
         if quotas.limits_size() {

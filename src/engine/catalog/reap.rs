@@ -313,15 +313,9 @@ impl Catalog {
             let Some(ReapOutcome::Held) = self.end_log(namespace, marker_time).await? else {
                 break;
             };
-            if !namespace.refresh().await?.state.pins.is_empty() {
-                break;
-            }
+            namespace.refresh().await?;
         }
-        let state = &namespace.view().state;
-        let awaits_unpin = state.life == Lifecycle::Dropped && !state.pins.is_empty();
-        if state.life == Lifecycle::Reaped
-            || (awaits_unpin && purge_marker_time(state) == marker_time)
-        {
+        if namespace.view().state.life == Lifecycle::Reaped {
             return Ok(());
         }
         Err(Error::unavailable(
@@ -435,9 +429,6 @@ impl Catalog {
         if is_purge(marker_time) && marker_time != purge_marker_time(state) {
             // The marker predates an undelete.
             return Ok(Some(ReapOutcome::Nothing));
-        }
-        if !state.pins.is_empty() {
-            return Ok(Some(ReapOutcome::Held));
         }
         let binding = name::resolve(&*self.shared.bucket, name).await?;
         let is_bound_to_name =

@@ -8,7 +8,6 @@ use crate::error::Code;
 use crate::format::path;
 use crate::format::record::NameRecord;
 use crate::lsm::Entry;
-use crate::lsm::entry::Id16;
 use crate::lsm::state::Lifecycle;
 use crate::maintain;
 use crate::store::dated::DatedBucket;
@@ -252,32 +251,6 @@ async fn namespace_half_restored_by_an_older_version_is_still_reaped() {
     undropped.expect("a commit");
     // The unnamed log is dropped again, then reaped.
     assert_eq!(reap(&engine).await.waiting, 1);
-    assert_eq!(reap(&engine).await.namespaces, 1);
-    assert_eq!(keys_of(&bucket, id).await.len(), 2);
-}
-
-#[tokio::test]
-async fn pinned_namespace_is_not_reaped_until_unpinned() {
-    let bucket = memory();
-    let engine = keeping(&bucket, 1, 0);
-    let id = library(&engine).await;
-    let namespace = super::tools::handle(&engine).await;
-    let pin = Entry::Pin {
-        id: Id16(7),
-        at: namespace.view().seq,
-        owner: "a test".to_owned(),
-    };
-    let pinned = maintain::commit_in_lifecycle(&namespace, Lifecycle::Live, |_| pin.clone()).await;
-    pinned.expect("a commit");
-    engine.delete(&name()).await.expect("dropped");
-    let n_keys = keys_of(&bucket, id).await.len();
-    assert_eq!(reap(&engine).await.waiting, 1);
-    assert_eq!(keys_of(&bucket, id).await.len(), n_keys);
-    let ended = engine.catalog.open_incarnation(&name(), id, 0).await;
-    let unpin = |_| Entry::Unpin { id: Id16(7) };
-    let unpinned =
-        maintain::commit_in_lifecycle(&ended.expect("it opens"), Lifecycle::Dropped, unpin).await;
-    unpinned.expect("a commit");
     assert_eq!(reap(&engine).await.namespaces, 1);
     assert_eq!(keys_of(&bucket, id).await.len(), 2);
 }
