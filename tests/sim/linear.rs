@@ -29,6 +29,11 @@ pub(crate) trait Event {
 
     /// The resulting state; `None` if the response is impossible in `state`.
     fn after(&self, state: &Self::State) -> Option<Self::State>;
+
+    /// The other states that may result, if the specification leaves a choice.
+    fn alternatives(&self, _state: &Self::State) -> Vec<Self::State> {
+        Vec::new()
+    }
 }
 
 /// Result of the search.
@@ -133,10 +138,10 @@ impl<E: Event> Search<'_, E> {
                 continue;
             }
             // A no-op of unknown outcome is equivalent to skipping it.
-            let after = event.after(state);
-            if let Some(after) = after.filter(|after| !event.is_unknown() || after != state) {
-                places.push((taken | bit(at), after));
-            }
+            let mut states = event.alternatives(state);
+            states.extend(event.after(state));
+            states.retain(|after| !event.is_unknown() || after != state);
+            places.extend(states.into_iter().map(|after| (taken | bit(at), after)));
         }
     }
 }

@@ -3,11 +3,19 @@
 //! A delete commits a `Drop` entry, marks the namespace for the reaper, then writes the record that frees the name. An
 //! undelete writes the record that restores the name, then commits `Undrop`. `lsm::naming` finds the missing step after a
 //! crash, and explains why a name never resolves to two live namespaces.
+//!
+//! An undelete passes over the incarnations that are reaped. That state is final, and its record fails if the name has changed
+//! meanwhile, so it restores the last one that can be.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::name::{self, NameBinding};
+use futures::future;
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::name::{self, NameBinding, UNDELETE_DEPTH};
 use super::{Attempt, Catalog};
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::record::NameRecord;
 use crate::lsm::state::Lifecycle;
@@ -18,6 +26,9 @@ use crate::store::Ownership;
 use crate::types::lock::Mutex;
 use crate::types::quota::{Footprint, Quotas};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
+
+/// Incarnations opened at once.
+const OPEN_CONCURRENCY: usize = 16;
 
 impl Catalog {
     /// Drops a namespace and frees its name. After a purge, no undelete succeeds.
@@ -55,7 +66,7 @@ impl Catalog {
             .max_storage_bytes
             .is_some();
         if has_storage_quota
-            && let Err(error) = self.purge_predecessor(namespace, next_record - 1).await
+            && let Err(error) = self.purge_predecessors(namespace, next_record, purge).await
         {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "earlier dropped namespace is left to its grace period");
@@ -66,24 +77,57 @@ impl Catalog {
         Ok(())
     }
 
-    /// Ends the grace period of the incarnation that had the name before `record` bound it to the dropped `namespace`. No
-    /// undelete can reach that one any more, and without this a name could hold any multiple of its storage quota.
-    async fn purge_predecessor(&self, namespace: &Namespace, record: u64) -> Result<()> {
-        if record <= 1 {
-            return Ok(());
-        }
+    /// Leaves a name only one dropped incarnation, or it could hold any multiple of its storage quota. `record` has dropped
+    /// `namespace`. A purge keeps nothing itself, so it spares all that an undelete can still reach.
+    async fn purge_predecessors(
+        &self,
+        namespace: &Namespace,
+        record: u64,
+        is_purged: bool,
+    ) -> Result<()> {
+        let bucket = &*self.shared.bucket;
         let name = &namespace.name;
-        let id = name::read_dropped_incarnation(&*self.shared.bucket, name, record - 1).await?;
-        if id == namespace.id() {
-            return Ok(());
+        let reads = name::last_drop_records(1..record, UNDELETE_DEPTH)
+            .into_iter()
+            .map(|number| name::read_dropped_incarnation(bucket, name, number));
+        let earlier_ids = future::try_join_all(reads).await?;
+        // The record itself counts towards the depth.
+        let n_spared = if is_purged { UNDELETE_DEPTH - 1 } else { 0 };
+        let mut ids = BTreeSet::from_iter(earlier_ids.iter().copied());
+        for id in earlier_ids.into_iter().take(n_spared) {
+            ids.remove(&id);
         }
-        let view = self.open_incarnation(name, id, 0).await?.view();
-        if view.state.life == Lifecycle::Dropped {
-            self.shared
-                .mark_dropped(id, Some(purge_marker_time(&view.state)))
-                .await?;
-        }
-        Ok(())
+        ids.remove(&namespace.id());
+        self.mark_for_purge(name, ids, record).await
+    }
+
+    /// Ends the grace period of those incarnations that are dropped, and that no record after `record` has restored.
+    #[boxed]
+    pub(super) async fn mark_for_purge(
+        &self,
+        name: &NamespaceName,
+        ids: BTreeSet<NamespaceId>,
+        record: u64,
+    ) -> Result<()> {
+        let mark = |id: NamespaceId| async move {
+            let state = match self.open_incarnation(name, id, 0).await {
+                // The reaper could not read it either.
+                Err(error)
+                    if error.kind() == ErrorKind::Corrupted
+                        || error.code() == Code::EncryptionKeyUnavailable =>
+                {
+                    return Ok(());
+                }
+                opened => Arc::clone(&opened?.view().state),
+            };
+            if state.life == Lifecycle::Dropped && state.restored_by() < record {
+                let marker_time = purge_marker_time(&state);
+                self.shared.mark_dropped(id, Some(marker_time)).await?;
+            }
+            Ok::<(), Error>(())
+        };
+        let marks = stream::iter(ids).map(mark);
+        marks.buffer_unordered(OPEN_CONCURRENCY).try_collect().await
     }
 
     /// Completes a drop: writes the reaper's marker, then name record `next_record`.
@@ -100,7 +144,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Makes one attempt to restore the namespace most recently dropped under `name`, if it is within `quotas`.
+    /// Makes one attempt to restore the last dropped namespace of `name` that is not reaped, if it is within `quotas`.
     pub(crate) async fn try_undelete(
         &self,
         name: &NamespaceName,
@@ -109,7 +153,7 @@ impl Catalog {
         let bucket = &*self.shared.bucket;
         if let Some(open) = self.find(name).await? {
             if open.current_view().await?.state.life == Lifecycle::Live {
-                return Err(exists_error(name));
+                return Err(name_in_use_error(name));
             }
             return Ok(Attempt::Dropped(open));
         }
@@ -118,23 +162,16 @@ impl Catalog {
             NameBinding::Nothing { next_record: 1 } => return Err(not_found(name)),
             NameBinding::Nothing { next_record } => next_record,
         };
-        // The reaper may not have run yet.
-        if next_record - 1 <= self.last_retired_record(name).await? {
+        let Some(namespace) = self.open_last_unreaped(name, next_record).await? else {
             return Err(reaped_error(name));
-        }
-        let id = name::read_dropped_incarnation(bucket, name, next_record - 1).await?;
-        let namespace = self.open_incarnation(name, id, next_record).await?;
-        let state = Arc::clone(&namespace.view().state);
-        match state.life {
-            Lifecycle::Reaped => return Err(reaped_error(name)),
-            // Another undelete came first.
-            Lifecycle::Live if state.restored_by() >= next_record => return Ok(Attempt::Again),
-            // A format level 1 undelete crashed halfway, leaving a live log without a name.
-            Lifecycle::Live => {
-                drop_unnamed(&namespace, &state).await?;
-                return Ok(Attempt::Again);
-            }
-            Lifecycle::Dropped => {}
+        };
+        let id = namespace.id();
+        let Some(state) = dropped_state(&namespace, next_record).await? else {
+            return Ok(Attempt::Again);
+        };
+        // The reaper may not have run yet.
+        if self.is_grace_over(id).await? {
+            return Err(reaped_error(name));
         }
         quotas.check_dimensions(&state.schema)?;
         if quotas.limits_size() {
@@ -153,7 +190,7 @@ impl Catalog {
             Ok(()) => Ok(Attempt::Done(())),
             Err(error) if error.code() == Code::NamespaceReaped => {
                 self.free_name(name, id, next_record + 1, None).await?;
-                Err(error)
+                Ok(Attempt::Again)
             }
             Err(error) => Err(Error::outcome_unknown(format!(
                 "undelete of namespace `{name}` has begun, and will be finished by the next request to it"
@@ -161,6 +198,37 @@ impl Catalog {
             .with_source(error)),
         }
     }
+
+    /// Opens the last incarnation that the name's present tenant has dropped before `next_record`, and that is not reaped.
+    #[boxed]
+    async fn open_last_unreaped(
+        &self,
+        name: &NamespaceName,
+        next_record: u64,
+    ) -> Result<Option<Arc<Namespace>>> {
+        let first_record = self.last_retired_record(name).await?.saturating_add(1);
+        for record in name::last_drop_records(first_record..next_record, UNDELETE_DEPTH) {
+            let id = name::read_dropped_incarnation(&*self.shared.bucket, name, record).await?;
+            let namespace = self.open_incarnation(name, id, next_record).await?;
+            if namespace.view().state.life != Lifecycle::Reaped {
+                return Ok(Some(namespace));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the state of a log that had no name before `next_record`, or `None` if it is live and the name must be resolved again.
+async fn dropped_state(namespace: &Arc<Namespace>, next_record: u64) -> Result<Option<Arc<State>>> {
+    let state = Arc::clone(&namespace.view().state);
+    if state.life != Lifecycle::Live {
+        return Ok(Some(state));
+    }
+    // Unless an undelete came first, one of format level 1 crashed halfway, leaving a live log without a name.
+    if state.restored_by() < next_record {
+        drop_unnamed(namespace, &state).await?;
+    }
+    Ok(None)
 }
 
 /// Commits `Drop` and returns the last live state. Errors: `NotFound` if already dropped.
@@ -208,12 +276,21 @@ pub(super) async fn revive_log(namespace: &Arc<Namespace>, record: u64) -> Resul
 }
 
 pub(super) fn exists_error(name: &NamespaceName) -> Error {
-    Error::new(
-        ErrorKind::Conflict,
-        Code::NamespaceExists,
-        format!("namespace `{name}` already exists"),
-    )
-    .with_fact(Fact::Namespace(name.to_string()))
+    conflict_error(name, format!("namespace `{name}` already exists"))
+}
+
+/// The error of an undelete. A write after a mistaken deletion is the usual cause.
+fn name_in_use_error(name: &NamespaceName) -> Error {
+    let message = format!(
+        "namespace `{name}` already exists: to restore an earlier one, stop its writers, delete the present one with `?purge=true`, \
+         then undelete"
+    );
+    conflict_error(name, message)
+}
+
+fn conflict_error(name: &NamespaceName, message: String) -> Error {
+    Error::new(ErrorKind::Conflict, Code::NamespaceExists, message)
+        .with_fact(Fact::Namespace(name.to_string()))
 }
 
 fn reaped_error(name: &NamespaceName) -> Error {

@@ -1,5 +1,7 @@
 //! Name resolution: each name has a dense sequence of records that binds it to an incarnation, or to none.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::boxed;
@@ -14,6 +16,9 @@ use crate::types::{NamespaceId, NamespaceName};
 
 /// Keys per list request.
 const KEYS_PER_REQUEST: usize = 1_000;
+
+/// The deletions of a name through which an undelete looks back.
+pub(crate) const UNDELETE_DEPTH: usize = 32;
 
 /// A page of namespace names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -223,6 +228,12 @@ pub(crate) fn newest_record(name: &NamespaceName, listing: &[ListEntry]) -> Resu
         }
     }
     Ok(newest_number)
+}
+
+/// Returns the numbers of the last `n_max` drop records among `records`, the newest first.
+pub(crate) fn last_drop_records(records: Range<u64>, n_max: usize) -> Vec<u64> {
+    let drop_records = records.rev().filter(|number| number.is_multiple_of(2));
+    drop_records.take(n_max).collect()
 }
 
 /// Returns the incarnation that record `record_number` drops. Errors: `Unavailable`; `Corrupted`.

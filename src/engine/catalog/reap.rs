@@ -455,7 +455,7 @@ impl Catalog {
     }
 
     /// Whether the grace period of the latest delete is over. Its marker exists, since it is written before the name is freed.
-    async fn is_grace_over(&self, id: NamespaceId) -> Result<bool> {
+    pub(super) async fn is_grace_over(&self, id: NamespaceId) -> Result<bool> {
         let grace_ms = self.shared.retention_ms(RetentionPeriod::Undelete).await?;
         let now = self.shared.confirmed_time().await?;
         let markers = list_markers(&self.shared).await?.into_iter();

@@ -69,7 +69,7 @@ impl Catalog {
         Ok(ids.into_iter().collect())
     }
 
-    /// All incarnations that a name has had, oldest first. Errors: `Unavailable`, `Corrupted`.
+    /// All incarnations in the order in which they had a name, so an undeleted one may occur again. Errors: `Unavailable`, `Corrupted`.
     pub(crate) async fn incarnations(&self, name: &NamespaceName) -> Result<Vec<NamespaceId>> {
         let (newest, _) = name::find_newest_record(&*self.shared.bucket, name).await?;
         self.incarnations_in(name, 1..=newest).await

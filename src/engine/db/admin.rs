@@ -111,7 +111,7 @@ impl Namespace {
         engine.purge(&name).await
     }
 
-    /// Restores the namespace that was last deleted under this name.
+    /// Restores the namespace that was last deleted under this name, passing over purged ones.
     ///
     /// Errors: `Conflict` if the name is in use; `NotFound` or `Gone` if there is nothing to restore.
     pub async fn undelete(&self) -> Result<()> {

@@ -90,7 +90,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Restores the namespace most recently dropped under `name`.
+    /// Restores the namespace most recently dropped under `name`, passing over purged ones.
     ///
     /// Errors: `NotFound` if there was none; `Conflict` with code `namespace_exists` if the name is in use; `Gone` with
     /// code `namespace_reaped` after the grace period; `QuotaExceeded`; `Unavailable`; `OutcomeUnknown`. Cancel safe: it may

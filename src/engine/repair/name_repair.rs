@@ -32,7 +32,9 @@ pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bo
         let Some(namespace) = namespace else { break };
         let record = match record_number.is_multiple_of(2) {
             true => NameRecord::Dropped { namespace },
-            false if previous_id == Some(namespace) => NameRecord::Restored { namespace },
+            false if was_dropped(catalog, &name, namespace, record_number).await? => {
+                NameRecord::Restored { namespace }
+            }
             false => NameRecord::Created { namespace },
         };
         name::overwrite_record(&*catalog.shared.bucket, key, &record).await?;
@@ -43,6 +45,21 @@ pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bo
         "name record `{key}` is damaged and cannot be reconstructed: overwrite it from a copy of the bucket"
     ))
     .with_fact(Fact::Object(key.into())))
+}
+
+/// Whether an incarnation was dropped within the reach of an undelete that writes `record_number`.
+async fn was_dropped(
+    catalog: &Catalog,
+    name: &NamespaceName,
+    id: NamespaceId,
+    record_number: u64,
+) -> Result<bool> {
+    for record in name::last_drop_records(1..record_number, name::UNDELETE_DEPTH) {
+        if recorded_id(catalog, name, record).await? == Some(id) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the incarnation in record `record_number`, or `None` if the record is missing or unreadable.

@@ -102,7 +102,52 @@ async fn undelete_of_a_live_or_unknown_name_is_refused() {
         (error.code(), error.kind()),
         (Code::NamespaceExists, ErrorKind::Conflict)
     );
+    assert!(error.message().contains("?purge=true"), "{error}");
     assert_eq!(rows(&engine).await, [(9, 90)]);
+}
+
+#[tokio::test]
+async fn undelete_passes_over_purged_namespaces_as_far_as_its_depth() {
+    for n_strays in [1, names::UNDELETE_DEPTH - 1, names::UNDELETE_DEPTH] {
+        let bucket = memory();
+        let engine = keeping(&bucket, 1, u64::MAX);
+        let stale = keeping(&bucket, 2, u64::MAX);
+        library(&engine).await;
+        let expected = rows(&stale).await;
+        engine.delete(&name()).await.expect("dropped");
+        for _ in 0..n_strays {
+            write(&engine, upsert([(9, 90)])).await;
+            flush(&engine).await;
+            engine.purge(&name()).await.expect("purged");
+        }
+        reap(&engine).await;
+        let outcome = engine.undelete(&name()).await;
+        if n_strays == names::UNDELETE_DEPTH {
+            let error = outcome.expect_err("out of reach");
+            assert_eq!(error.code(), Code::NamespaceReaped);
+            continue;
+        }
+        outcome.expect("it is back");
+        for engine in [&engine, &stale, &keeping(&bucket, 3, 0)] {
+            assert_eq!(rows(engine).await, expected);
+        }
+        orphans(&bucket).await;
+        stale.delete(&name()).await.expect("dropped");
+        engine.undelete(&name()).await.expect("it is back again");
+        assert_eq!(rows(&stale).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn undelete_after_its_period_is_refused_even_if_no_reaper_has_run() {
+    let bucket = memory();
+    let engine = keeping(&bucket, 1, 0);
+    library(&engine).await;
+    engine.delete(&name()).await.expect("dropped");
+    let error = engine.undelete(&name()).await.expect_err("it is over");
+    assert_eq!(error.code(), Code::NamespaceReaped);
+    let patient = keeping(&bucket, 2, u64::MAX);
+    patient.undelete(&name()).await.expect("nothing is removed");
 }
 
 #[tokio::test]

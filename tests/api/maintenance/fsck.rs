@@ -105,7 +105,7 @@ enum Step {
     Undelete,
     Purge,
     DeleteTenant,
-    /// Removes the deleted namespaces, whose undelete period is over at once.
+    /// Lets the undelete period pass, and removes the deleted namespaces.
     Reap,
     Compact,
     Snapshot,
@@ -116,13 +116,14 @@ enum Step {
 use Step::*;
 
 /// The steps before a check, and those beside it.
-const STORIES: [(&[Step], &[Step]); 10] = [
+const STORIES: [(&[Step], &[Step]); 11] = [
     (&[], &[Purge, Reap]),
     (&[], &[Delete, Reap, Write]),
     (&[], &[DeleteTenant, Reap]),
     (&[], &[Snapshot, Write, Compact]),
     (&[Delete], &[Undelete, Write]),
     (&[Delete], &[Undelete, Delete, Write]),
+    (&[Delete, Write], &[Purge, Undelete]),
     (&[Delete], &[DeleteTenant, Reap]),
     (&[Delete], &[Reap]),
     (&[Branch], &[Purge, PurgeBranch, Reap, Reap]),
@@ -131,7 +132,7 @@ const STORIES: [(&[Step], &[Step]); 10] = [
 
 fn options(options: &mut EngineOptions) {
     forgetful(options);
-    options.gc.undelete_grace_ms = 0;
+    options.gc.undelete_grace_ms = 1;
 }
 
 /// Starts a server whose random ids differ from those of the one that filled the store.
@@ -150,7 +151,10 @@ async fn perform(rig: &Rig, steps: &[Step]) {
             Undelete => rig.engine.undelete(&name).await.expect("an undelete"),
             Purge => delete("/v2/namespaces/t?purge=true").await,
             DeleteTenant => rig.engine.retire(&name).await.expect("a deletion"),
-            Reap => drop(rig.engine.admin().reap(false).await.expect("a pass")),
+            Reap => {
+                rig.clock.advance_ms(1);
+                rig.engine.admin().reap(false).await.expect("a pass");
+            }
             Compact => {
                 rig.post("compact").await;
                 rig.engine

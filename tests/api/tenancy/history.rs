@@ -141,6 +141,29 @@ async fn tenant_with_a_storage_quota_retains_only_its_last_deleted_incarnation()
 }
 
 #[tokio::test]
+async fn purges_under_a_storage_quota_spare_only_what_an_undelete_can_reach() {
+    for (n_purges, n_files, status) in [(31, 1, 200), (32, 0, 410)] {
+        let server = Server::on_options(forgetful).await;
+        server.create("t", json!({"max_storage_bytes": ROOM})).await;
+        server.write(large(1)).await.ok();
+        server
+            .below(OPERATOR, "POST", "flush", Value::Null)
+            .await
+            .ok();
+        server.admin("DELETE", WRITE, Value::Null).await;
+        let name = NamespaceName::parse("t").expect("a name");
+        for _ in 0..n_purges {
+            server.rig.engine.create(&name).await.expect("created");
+            server.rig.engine.purge(&name).await.expect("purged");
+        }
+        server.rig.engine.admin().reap(false).await.expect("reaps");
+        assert_eq!(server.rig.keys(".parquet").await.len(), n_files);
+        let undelete = server.below(OPERATOR, "POST", "undelete", Value::Null);
+        assert_eq!(undelete.await.status, status);
+    }
+}
+
+#[tokio::test]
 async fn undelete_obeys_the_quotas_and_an_operators_delete_stays_permanent() {
     for (quota, most) in [
         ("max_vectors", 3),

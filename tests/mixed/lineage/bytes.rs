@@ -16,10 +16,8 @@ impl Model {
     /// The versions that a read, an undelete or a restore must still be able to return.
     fn kept_versions(&self) -> BTreeSet<VersionNumber> {
         let mut kept = BTreeSet::new();
-        for (number, namespace) in self.incarnations.iter().enumerate() {
-            if matches!(namespace.life, Life::Live | Life::Deleted)
-                && self.newest(namespace.name) == Some(number)
-            {
+        for namespace in &self.incarnations {
+            if matches!(namespace.life, Life::Live | Life::Deleted) {
                 kept.extend(namespace.contents.documents.values());
                 // Garbage collection may have deleted a base unseen.
                 let snapshots = namespace

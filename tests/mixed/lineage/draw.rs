@@ -163,7 +163,9 @@ impl Workload {
             _ => None,
         };
         self.reactions.extend(step);
-        let deleted = &model.incarnations[model.newest(name).expect("a deleted namespace")];
+        let mut namespaces = model.incarnations.iter();
+        let deleted = namespaces.rfind(|namespace| namespace.name == name);
+        let deleted = deleted.expect("a deleted namespace");
         if deleted.has_key && random.strikes(600) {
             self.reactions.push_back(Step::SetKeyRevoked(true));
         }

@@ -38,7 +38,7 @@ use harness::world::World;
 use self::deadline::{DEADLINE_EXCUSED, DEADLINE_MET, DEADLINE_MS};
 use self::draw::Workload;
 use self::erasure::{CLEAN_RECEIPT, RECEIPT, Receipt};
-use self::model::{Contents, Model, VersionNumber};
+use self::model::{Contents, Life, Model, VersionNumber};
 use self::observe::Fact;
 use self::places::{PLACES, Places};
 use self::step::{ENCRYPTION_KEY, Name, Step};
@@ -353,6 +353,13 @@ impl Run {
         let mut after = self.model.clone();
         after.apply(step);
         if !has_succeeded {
+            if let Step::Delete {
+                name,
+                is_purge: true,
+            } = step
+            {
+                after.incarnations[self.model.number(name)].life = Life::InDoubt;
+            }
             self.note_leftovers(step);
             self.model.forget_collected_bases(&found);
             // A first write creates its namespace before its commit.

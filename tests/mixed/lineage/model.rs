@@ -86,16 +86,18 @@ impl Contents {
 }
 
 impl Model {
-    /// The newest namespace of a name, which alone may be live or undeleted.
+    /// The newest namespace of a name that has not ended, which alone may be undeleted. A revoked key hides its end.
     pub(super) fn newest(&self, name: &str) -> Option<IncarnationNumber> {
-        self.incarnations
-            .iter()
-            .rposition(|incarnation| incarnation.name == name)
+        (0..self.incarnations.len()).rfind(|number| {
+            let namespace = &self.incarnations[*number];
+            namespace.name == name && (namespace.life != Life::Ended || self.is_locked(*number))
+        })
     }
 
     pub(super) fn live(&self, name: &str) -> Option<IncarnationNumber> {
-        self.newest(name)
-            .filter(|number| self.incarnations[*number].life == Life::Live)
+        self.incarnations
+            .iter()
+            .position(|namespace| namespace.name == name && namespace.life == Life::Live)
     }
 
     /// The live namespace that a request to a name or an alias reaches.

@@ -36,7 +36,7 @@ type Outcomes<T> = Vec<(u16, T)>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Model {
     pub(super) namespaces: BTreeMap<String, Namespace>,
-    /// The namespaces that can be undeleted.
+    /// The namespaces that can be undeleted, if they were the last of their names. `lineage` models the earlier ones.
     pub(super) deleted: BTreeMap<String, Namespace>,
     /// Backups by namespace and label.
     pub(super) backups: BTreeMap<(String, String), Contents>,

@@ -37,7 +37,7 @@ pub const MUTATIONS: &[(Mutation, Scenario)] = &[
     (Mutation::ReapWhateverCame, LATE),
 ];
 
-pub const SCENARIOS: &[Scenario] = &[STANDSTILL, HALF, GRACE, LATE, PURGE];
+pub const SCENARIOS: &[Scenario] = &[STANDSTILL, HALF, GRACE, LATE, PURGE, STRAY];
 
 const CALM: Faults = Faults {
     crashes: 0,
@@ -108,6 +108,17 @@ const PURGE: Scenario = Scenario {
         )
     },
     faults: Faults { ticks: 1, ..CALM },
+};
+
+const STRAY: Scenario = Scenario {
+    name: "4f an undelete past a purged namespace",
+    build: |faults| {
+        let deletes = Op::Delete { purge: false };
+        let purges = Op::Delete { purge: true };
+        let first = [deletes, Op::Write, purges, Op::Reap, Op::Undelete];
+        servers(faults, &[&first, &[Op::Undelete, purges, Op::Write]])
+    },
+    faults: CALM,
 };
 
 /// Servers that all have the first namespace open.

@@ -61,7 +61,7 @@ pub enum Phase {
         ns: usize,
         next: u64,
     },
-    /// Knows which namespace was deleted last.
+    /// Knows which namespace was deleted last, but for those that are reaped.
     Restoring {
         ns: usize,
         next: u64,
@@ -198,7 +198,10 @@ impl Server {
             Phase::Restoring { ns, next } => {
                 let state = &world.logs[ns];
                 match state.life {
-                    Lifecycle::Reaped => self.finish(),
+                    Lifecycle::Reaped => match world.last_unreaped(next) {
+                        Some(ns) => self.phase = Phase::Restoring { ns, next },
+                        None => self.finish(),
+                    },
                     Lifecycle::Live => self.phase = Phase::Ready,
                     Lifecycle::Dropped if is(Mutation::LogRevivedFirst) => {
                         world.append(ns, &Entry::Undrop { record: None });

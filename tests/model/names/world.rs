@@ -132,6 +132,16 @@ impl World {
         (self.records.len() as u64, self.records.last().copied())
     }
 
+    /// The last namespace that a record before `next` drops, and that is not reaped.
+    pub fn last_unreaped(&self, next: u64) -> Option<usize> {
+        let n_records = usize::try_from(next).expect("few records") - 1;
+        let mut records = self.records[..n_records].iter();
+        let record = records.rfind(|(kind, ns)| {
+            *kind == RecordKind::Dropped && self.logs[*ns].life != Lifecycle::Reaped
+        });
+        record.map(|(_, ns)| *ns)
+    }
+
     pub fn means(&self, ns: usize) -> bool {
         matches!(self.records.last(), Some((RecordKind::Created | RecordKind::Restored, live)) if *live == ns)
     }

@@ -8,26 +8,25 @@ use crate::linear::Event;
 /// Documents by id.
 pub(super) type Documents = BTreeMap<u64, WrittenValue>;
 
-/// The state of a name.
+/// The state of a name, which is unused by default.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub(super) enum NameState {
-    /// Never used.
-    #[default]
-    Nothing,
-    /// A live namespace.
-    Live {
-        documents: Documents,
-        /// Whether an undelete restored it; a concurrent undelete then succeeds too.
-        restored: bool,
-    },
-    /// A deleted namespace that can be restored.
-    Deleted {
-        documents: Documents,
-        /// The latest moment from which the grace may count, virtual milliseconds; `None` where it was purged.
-        since_ms: Option<u64>,
-    },
-    /// A deleted namespace whose documents are gone.
-    Reaped,
+pub(super) struct NameState {
+    /// The documents of the live namespace.
+    live: Option<Documents>,
+    /// Whether an undelete restored it; a concurrent undelete then succeeds too.
+    is_restored: bool,
+    /// The deleted namespaces, oldest first.
+    deleted: Vec<Deletion>,
+}
+
+/// A deleted namespace.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Deletion {
+    documents: Documents,
+    /// The latest moment from which the grace may count, virtual milliseconds.
+    since_ms: u64,
+    /// The event number of the first response to a purge of it.
+    purged_at: Option<u64>,
 }
 
 /// Request of a client.
@@ -79,6 +78,27 @@ pub(super) struct Operation {
     pub(super) grace_ms: u64,
 }
 
+impl Operation {
+    /// Whether a deleted namespace may be gone when this is answered.
+    fn may_be_gone(&self, deletion: &Deletion) -> bool {
+        deletion.purged_at.is_some()
+            || self.answered_ms.saturating_sub(deletion.since_ms) >= self.grace_ms
+    }
+
+    fn after_delete(&self, state: &NameState, purge: bool) -> Option<NameState> {
+        let mut deleted = state.deleted.clone();
+        deleted.push(Deletion {
+            documents: state.live.clone()?,
+            since_ms: self.sent_ms,
+            purged_at: purge.then_some(self.answered),
+        });
+        Some(NameState {
+            deleted,
+            ..NameState::default()
+        })
+    }
+}
+
 impl Event for Operation {
     type State = NameState;
 
@@ -91,77 +111,63 @@ impl Event for Operation {
     }
 
     fn is_read(&self) -> bool {
-        matches!(
-            self.heard,
-            Observation::Rows(_) | Observation::NotFound | Observation::Exists
-        )
+        !matches!(self.heard, Observation::Done | Observation::Unknown)
     }
 
-    fn after(&self, meaning: &NameState) -> Option<NameState> {
-        match (self.request, &self.heard) {
-            (Request::Create, _) => match meaning {
-                NameState::Live { .. } => None,
-                _ => Some(NameState::Live {
-                    documents: Documents::new(),
-                    restored: false,
-                }),
-            },
+    fn after(&self, state: &NameState) -> Option<NameState> {
+        let is_live = state.live.is_some();
+        let mut after = state.clone();
+        let fits = match (self.request, &self.heard) {
+            (Request::Create, _) => {
+                after.live = Some(Documents::new());
+                !is_live
+            }
             (Request::Write { document, value }, Observation::Done | Observation::Unknown) => {
-                let (mut documents, restored) = match meaning {
-                    NameState::Live {
-                        documents,
-                        restored,
-                    } => (documents.clone(), *restored),
-                    // The write creates the next namespace of the name.
-                    _ => (Documents::new(), false),
-                };
-                documents.insert(document, value);
-                Some(NameState::Live {
-                    documents,
-                    restored,
-                })
+                // The write may create the next namespace of the name.
+                after.live.get_or_insert_default().insert(document, value);
+                true
             }
-            (Request::Read, Observation::Rows(rows)) => {
-                let same =
-                    matches!(meaning, NameState::Live { documents, .. } if documents == rows);
-                same.then(|| meaning.clone())
-            }
-            (Request::Undelete, Observation::NotFound) => {
-                (*meaning == NameState::Nothing).then(|| meaning.clone())
-            }
-            (_, Observation::NotFound) => {
-                (!matches!(meaning, NameState::Live { .. })).then(|| meaning.clone())
-            }
+            (Request::Read, Observation::Rows(rows)) => state.live.as_ref() == Some(rows),
+            (Request::Undelete, Observation::NotFound) => *state == NameState::default(),
+            (_, Observation::NotFound) => !is_live,
             (Request::Delete { purge }, Observation::Done | Observation::Unknown) => {
-                match meaning {
-                    NameState::Live { documents, .. } => Some(NameState::Deleted {
-                        documents: documents.clone(),
-                        since_ms: (!purge).then_some(self.sent_ms),
-                    }),
-                    _ => None,
-                }
+                return self.after_delete(state, purge);
             }
-            (Request::Undelete, Observation::Done | Observation::Unknown) => match meaning {
-                NameState::Deleted { documents, .. } => Some(NameState::Live {
-                    documents: documents.clone(),
-                    restored: true,
-                }),
-                NameState::Live { restored: true, .. } => Some(meaning.clone()),
-                _ => None,
-            },
-            (Request::Undelete, Observation::Exists) => {
-                matches!(meaning, NameState::Live { .. }).then(|| meaning.clone())
+            (Request::Undelete, Observation::Done | Observation::Unknown) => state.is_restored,
+            (Request::Undelete, Observation::Exists) => is_live,
+            (Request::Undelete, Observation::Gone) => {
+                let mut deleted = state.deleted.iter();
+                !is_live
+                    && !state.deleted.is_empty()
+                    && deleted.all(|deletion| self.may_be_gone(deletion))
             }
-            (Request::Undelete, Observation::Gone) => match meaning {
-                NameState::Reaped => Some(NameState::Reaped),
-                NameState::Deleted { since_ms, .. } => {
-                    let is_over = |since| self.answered_ms.saturating_sub(since) >= self.grace_ms;
-                    since_ms.is_none_or(is_over).then_some(NameState::Reaped)
-                }
-                _ => None,
-            },
-            _ => None,
+            _ => false,
+        };
+        fits.then_some(after)
+    }
+
+    /// An undelete restores the last deleted namespace that is not gone.
+    fn alternatives(&self, state: &NameState) -> Vec<NameState> {
+        let mut states = Vec::new();
+        if self.request != Request::Undelete || self.is_read() || state.live.is_some() {
+            return states;
         }
+        for (at, deletion) in state.deleted.iter().enumerate().rev() {
+            if deletion
+                .purged_at
+                .is_none_or(|answered| self.sent < answered)
+            {
+                states.push(NameState {
+                    live: Some(deletion.documents.clone()),
+                    is_restored: true,
+                    deleted: state.deleted[..at].to_vec(),
+                });
+            }
+            if !self.may_be_gone(deletion) {
+                break;
+            }
+        }
+        states
     }
 }
 
@@ -185,7 +191,7 @@ mod tests {
                 grace_ms: 3_000,
             })
             .collect();
-        check(&operations, NameState::Nothing) == Verdict::Linearizable
+        check(&operations, NameState::default()) == Verdict::Linearizable
     }
 
     const WRITE: (Request, Observation) = (
@@ -196,6 +202,14 @@ mod tests {
         Observation::Done,
     );
     const DELETE: (Request, Observation) = (Request::Delete { purge: false }, Observation::Done);
+    const PURGE: (Request, Observation) = (Request::Delete { purge: true }, Observation::Done);
+    const STRAY: (Request, Observation) = (
+        Request::Write {
+            document: 2,
+            value: 8,
+        },
+        Observation::Done,
+    );
     const UNDELETE: (Request, Observation) = (Request::Undelete, Observation::Done);
 
     fn read(rows: &[(u64, WrittenValue)]) -> (Request, Observation) {
@@ -219,6 +233,7 @@ mod tests {
             vec![WRITE, DELETE, absent.clone(), UNDELETE, read(&[(1, 7)])],
             vec![WRITE, DELETE, wait(), wait(), gone.clone(), gone],
             vec![WRITE, (Request::Undelete, Observation::Exists), DELETE],
+            vec![WRITE, DELETE, STRAY, PURGE, UNDELETE, read(&[(1, 7)])],
         ];
         for story in stories {
             assert!(is_lawful(&story), "{story:?}");
@@ -255,6 +270,10 @@ mod tests {
                     DELETE,
                     (Request::Undelete, Observation::Gone),
                 ],
+            ),
+            (
+                "a purge is undone",
+                vec![WRITE, DELETE, STRAY, PURGE, UNDELETE, read(&[(2, 8)])],
             ),
             (
                 "a deletion undoes itself",

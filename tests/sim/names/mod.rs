@@ -172,7 +172,7 @@ async fn simulate_in(seed: u64, keep_trace: bool) -> Outcome {
 fn unlawful(world: &World, history: &History) -> Option<String> {
     let mut operations = history.operations.lock();
     operations.sort_by_key(|operation| operation.sent);
-    match linear::check(&operations, NameState::Nothing) {
+    match linear::check(&operations, NameState::default()) {
         Verdict::Linearizable => None,
         // Too many outcomes are unknown: it happens once in some thousand seeds.
         Verdict::Undecided => {

@@ -20,12 +20,11 @@ impl Checker<'_> {
     ) -> Result<Option<String>> {
         let scan = self.stable_scan(id).await?;
         let newest_state = scan.newest_state.as_ref();
-        let next_record = path::name_record(name, record_number.saturating_add(1));
         // An undelete writes its record before it revives the log.
         if newest_state.is_some_and(|state| state.life == Lifecycle::Live && state.seq > WalSeq(0))
-            && may_restore(&*self.bucket, &next_record, id).await?
+            && let Some(key) = find_restore(&*self.bucket, name, record_number, id).await?
         {
-            return Ok(Some(next_record));
+            return Ok(Some(key));
         }
         self.summary.dropped += 1;
         for finding in &scan.findings {
@@ -78,16 +77,28 @@ impl Checker<'_> {
     }
 }
 
-/// Whether the record at `key` may have undeleted a namespace. An unreadable one may.
-async fn may_restore(bucket: &dyn Bucket, key: &str, id: NamespaceId) -> Result<bool> {
-    let bytes = bucket.get(key).await?.into_bytes();
-    Ok(
-        bytes.is_some_and(|bytes| match record::decode(key, &bytes) {
+/// Finds the key of a record after `drop_record` that may have undeleted a namespace. An unreadable one may.
+async fn find_restore(
+    bucket: &dyn Bucket,
+    name: &NamespaceName,
+    drop_record: u64,
+    id: NamespaceId,
+) -> Result<Option<String>> {
+    for record_number in (drop_record.saturating_add(1)..u64::MAX).step_by(2) {
+        let key = path::name_record(name, record_number);
+        let Some(bytes) = bucket.get(&key).await?.into_bytes() else {
+            break;
+        };
+        let may_restore = match record::decode(&key, &bytes) {
             Ok(NameRecord::Created { namespace } | NameRecord::Restored { namespace }) => {
                 namespace == id
             }
             Ok(NameRecord::Dropped { .. }) => false,
             Err(_) => true,
-        }),
-    )
+        };
+        if may_restore {
+            return Ok(Some(key));
+        }
+    }
+    Ok(None)
 }

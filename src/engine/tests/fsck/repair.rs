@@ -250,12 +250,16 @@ async fn repair_restores_name_records_byte_for_byte() {
     engine.undelete(&name()).await.expect("it is back");
     engine.delete(&name()).await.expect("a deletion");
     write(1).await;
+    engine.purge(&name()).await.expect("a purge");
+    engine.undelete(&name()).await.expect("the first is back");
+    engine.delete(&name()).await.expect("a deletion");
+    write(1).await;
     engine.finish().await;
     let expected = rows(&bucket).await;
     let whole = objects(&bucket).await;
-    for k in 1..=5 {
+    for k in 1..=9 {
         let key = path::name_record(&name(), k);
-        for (is_hinted, is_missing) in [(true, false), (false, false), (true, k < 5)] {
+        for (is_hinted, is_missing) in [(true, false), (false, false), (true, k < 9)] {
             if !is_hinted {
                 let hint = path::name_hint(&name());
                 bucket.delete(&hint).await.expect("a delete");
