@@ -8,7 +8,6 @@ use super::Tenancy;
 use crate::access::Directory;
 use crate::engine::RetentionPeriod;
 use crate::engine::describe::{NamespacePage, Stats};
-use crate::engine::with_creation_guard;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::access::{AccessChange, TenantRecord, TenantStatus};
 use crate::format::usage::Usage;
@@ -174,8 +173,7 @@ impl Tenancy {
         let was_closed = self.is_closed(id).await?;
         // First, or a key that is still writing would bring the namespace back, without its status and quotas.
         self.close(id).await?;
-        // Retiring may undelete on the way, and the operator's guard would then reopen the name.
-        match with_creation_guard(None, self.engine.retire(id)).await {
+        match self.engine.retire(id).await {
             Err(error) if error.code() == Code::NamespaceNotFound => {
                 if !has_record {
                     if was_closed {

@@ -24,7 +24,7 @@ use crate::maintain;
 use crate::namespace::{Namespace, admit_creation, not_found, purge_marker_time};
 use crate::store::Ownership;
 use crate::types::lock::Mutex;
-use crate::types::quota::{Footprint, Quotas};
+use crate::types::quota::Footprint;
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// Incarnations opened at once.
@@ -50,10 +50,9 @@ impl Catalog {
                 freeing?;
                 self.end_purged_log(namespace, marker_time).await
             };
-            ending.await.map_err(|error| {
-                let message = format!("namespace `{name}` was deleted, but perhaps not permanently: undelete it, and purge it again");
-                Error::outcome_unknown(message).with_source(error)
-            })?;
+            ending
+                .await
+                .map_err(|error| unfinished_purge_error(name, error))?;
         } else if let Err(error) = freeing {
             // The drop is committed and the record only frees the name. The next open completes this step.
             let error = error.chain();
@@ -75,6 +74,40 @@ impl Catalog {
             self.reap_soon();
         }
         Ok(())
+    }
+
+    /// Makes one attempt to purge the namespace last dropped under a free name. A repetition must not reach an earlier one.
+    ///
+    /// Errors: `NotFound` if there is none, or it is reaped; as `drop_namespace`.
+    #[boxed]
+    pub(crate) async fn try_purge_dropped(
+        self: &Arc<Self>,
+        name: &NamespaceName,
+    ) -> Result<Attempt<()>> {
+        let bucket = &*self.shared.bucket;
+        let next_record = match name::resolve(bucket, name).await? {
+            NameBinding::Live { .. } => return Ok(Attempt::Again),
+            NameBinding::Nothing { next_record: 1 } => return Err(not_found(name)),
+            NameBinding::Nothing { next_record } => next_record,
+        };
+        let id = name::read_dropped_incarnation(bucket, name, next_record - 1).await?;
+        let namespace = self.open_incarnation(name, id, 0).await?;
+        let Some(state) = dropped_state(&namespace, next_record).await? else {
+            return Ok(Attempt::Again);
+        };
+        if state.life == Lifecycle::Reaped {
+            return Err(not_found(name));
+        }
+        let marker_time = purge_marker_time(&state);
+        let ending = async {
+            self.shared.mark_dropped(id, Some(marker_time)).await?;
+            self.end_purged_log(&namespace, marker_time).await
+        };
+        ending
+            .await
+            .map_err(|error| unfinished_purge_error(name, error))?;
+        self.reap_soon();
+        Ok(Attempt::Done(()))
     }
 
     /// Leaves a name only one dropped incarnation, or it could hold any multiple of its storage quota. `record` has dropped
@@ -144,12 +177,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Makes one attempt to restore the last dropped namespace of `name` that is not reaped, if it is within `quotas`.
-    pub(crate) async fn try_undelete(
-        &self,
-        name: &NamespaceName,
-        quotas: Quotas,
-    ) -> Result<Attempt<()>> {
+    /// Makes one attempt to restore the last dropped namespace of `name` that is not reaped, if it is within its quotas.
+    pub(crate) async fn try_undelete(&self, name: &NamespaceName) -> Result<Attempt<()>> {
         let bucket = &*self.shared.bucket;
         if let Some(open) = self.find(name).await? {
             if open.current_view().await?.state.life == Lifecycle::Live {
@@ -173,6 +202,7 @@ impl Catalog {
         if self.is_grace_over(id).await? {
             return Err(reaped_error(name));
         }
+        let quotas = self.shared.quotas.for_name(name);
         quotas.check_dimensions(&state.schema)?;
         if quotas.limits_size() {
             let footprint = namespace.footprint(&namespace.view()).await?;
@@ -291,6 +321,12 @@ fn name_in_use_error(name: &NamespaceName) -> Error {
 fn conflict_error(name: &NamespaceName, message: String) -> Error {
     Error::new(ErrorKind::Conflict, Code::NamespaceExists, message)
         .with_fact(Fact::Namespace(name.to_string()))
+}
+
+fn unfinished_purge_error(name: &NamespaceName, cause: Error) -> Error {
+    let message =
+        format!("namespace `{name}` was deleted, but perhaps not permanently: purge it again");
+    Error::outcome_unknown(message).with_source(cause)
 }
 
 fn reaped_error(name: &NamespaceName) -> Error {

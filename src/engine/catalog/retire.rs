@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -20,16 +21,24 @@ use crate::types::{NamespaceId, NamespaceName};
 const READ_CONCURRENCY: usize = 16;
 
 impl Catalog {
-    /// Retires all dropped incarnations of a name. Returns whether any was left. Errors: `Unavailable`, `OutcomeUnknown`.
-    pub(crate) async fn retire(&self, name: &NamespaceName) -> Result<bool> {
+    /// Retires all dropped incarnations of a name, and ends their grace periods. Returns whether any was left.
+    ///
+    /// Errors: `Unavailable`, `OutcomeUnknown`, `Corrupted`.
+    pub(crate) async fn retire(self: &Arc<Self>, name: &NamespaceName) -> Result<bool> {
         let bucket = &*self.shared.bucket;
         // Opening the name completes a drop whose record is missing.
         self.peek(name).await?;
         let (newest, _) = name::find_newest_record(bucket, name).await?;
         let last_drop = newest - newest % 2;
-        if last_drop <= self.last_retired_record(name).await? {
+        let retired = self.last_retired_record(name).await?;
+        if last_drop <= retired {
             return Ok(false);
         }
+        // Before the marker, after which a repetition does nothing.
+        let ids = self.incarnations_in(name, retired + 1..=last_drop).await?;
+        self.mark_for_purge(name, BTreeSet::from_iter(ids), last_drop)
+            .await?;
+        self.reap_soon();
         create_once(bucket, &path::retired(name, last_drop), Bytes::new()).await?;
         Ok(true)
     }

@@ -105,7 +105,7 @@ impl Namespace {
         engine.delete(&name).await
     }
 
-    /// Deletes the namespace permanently. Its backups stay.
+    /// Deletes the namespace permanently, also if it is deleted already. Its backups stay.
     pub async fn purge(&self) -> Result<()> {
         let (engine, name) = self.target()?;
         engine.purge(&name).await

@@ -11,7 +11,6 @@ use crate::error::{Code, ErrorKind, Result};
 use crate::namespace::not_found;
 use crate::repair;
 use crate::types::NamespaceName;
-use crate::types::quota::Quotas;
 
 impl Engine {
     /// Creates an empty namespace unless it exists. Its first write decides the kind of its ids.
@@ -35,28 +34,20 @@ impl Engine {
         self.delete_or_purge(name, false).await
     }
 
-    /// Deletes permanently, without the undelete period. Objects are removed as soon as no node can rely on them. Errors
-    /// and cancel safety: as `delete`.
+    /// Deletes permanently, without the undelete period: the live namespace, or else the one last dropped under `name`. Objects are
+    /// removed as soon as no node can rely on them. Errors and cancel safety: as `delete`.
     #[boxed]
     pub async fn purge(&self, name: &NamespaceName) -> Result<()> {
         self.delete_or_purge(name, true).await
     }
 
-    /// Ends the tenant of a name: purges its namespace, live or dropped, and hides its backups from `list_of_tenant`.
+    /// Ends the tenant of a name: purges its namespaces, live or dropped, and hides its backups from `list_of_tenant`.
     ///
     /// Errors: `NotFound` if the name has had no namespace since the last call; as `delete`. Repeat it after a cancellation.
     #[boxed]
     pub async fn retire(&self, name: &NamespaceName) -> Result<()> {
         match self.purge(name).await {
-            // Its users have deleted it, and could still undelete it.
-            Err(error) if error.code() == Code::NamespaceNotFound => {
-                match self.undelete_within(name, Quotas::default()).await {
-                    Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Gone) => {
-                    }
-                    Err(error) => return Err(error),
-                    Ok(()) => self.purge(name).await?,
-                }
-            }
+            Err(error) if error.code() == Code::NamespaceNotFound => {}
             result => result?,
         }
         let had_namespace = self.catalog.retire(name).await?;
@@ -71,6 +62,12 @@ impl Engine {
                     let (catalog, handle) = (Arc::clone(&self.catalog), Arc::clone(&namespace));
                     let deletion = async move { catalog.drop_namespace(&handle, purge).await };
                     Attempt::from_outcome(namespace, self.shared.run_detached(deletion).await)
+                }
+                Err(error) if purge && error.code() == Code::NamespaceNotFound => {
+                    let catalog = Arc::clone(&self.catalog);
+                    let name = name.clone();
+                    let deletion = async move { catalog.try_purge_dropped(&name).await };
+                    self.shared.run_detached(deletion).await
                 }
                 Err(error) => Err(error),
             };
@@ -97,18 +94,8 @@ impl Engine {
     /// still be restored.
     #[boxed]
     pub async fn undelete(&self, name: &NamespaceName) -> Result<()> {
-        self.undelete_within(name, self.shared.quotas.for_name(name))
-            .await
-    }
-
-    #[boxed]
-    async fn undelete_within(&self, name: &NamespaceName, quotas: Quotas) -> Result<()> {
         let (catalog, name) = (Arc::clone(&self.catalog), name.clone());
-        let restoration = async move {
-            catalog
-                .retry(&name, || catalog.try_undelete(&name, quotas))
-                .await
-        };
+        let restoration = async move { catalog.retry(&name, || catalog.try_undelete(&name)).await };
         self.shared.run_detached(restoration).await
     }
 }

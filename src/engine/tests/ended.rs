@@ -258,6 +258,48 @@ async fn purged_namespace_cannot_be_undeleted_even_if_no_reaper_has_run() {
 }
 
 #[tokio::test]
+async fn purge_of_a_free_name_ends_only_the_namespace_last_deleted() {
+    let bucket = memory();
+    let engine = keeping(&bucket, 1, u64::MAX);
+    let error = engine.purge(&name()).await.expect_err("it never was");
+    assert_eq!(error.code(), Code::NamespaceNotFound);
+    library(&engine).await;
+    let expected = rows(&engine).await;
+    engine.delete(&name()).await.expect("dropped");
+    write(&engine, upsert([(9, 90)])).await;
+    engine.delete(&name()).await.expect("dropped");
+    engine.purge(&name()).await.expect("purged");
+    let error = engine.purge(&name()).await.expect_err("a repetition");
+    assert_eq!(error.code(), Code::NamespaceNotFound);
+    engine.undelete(&name()).await.expect("the first is back");
+    assert_eq!(rows(&engine).await, expected);
+    engine.delete(&name()).await.expect("dropped");
+    engine.purge(&name()).await.expect("purged");
+    let error = engine.undelete(&name()).await.expect_err("it is permanent");
+    assert_eq!(error.code(), Code::NamespaceReaped);
+}
+
+#[tokio::test]
+async fn deletion_of_a_tenant_ends_all_its_namespaces_for_the_next_tenant_too() {
+    let bucket = memory();
+    let engine = keeping(&bucket, 1, u64::MAX);
+    let mut ids = Vec::new();
+    for _ in 0..3 {
+        ids.push(library(&engine).await);
+        engine.delete(&name()).await.expect("dropped");
+    }
+    engine.retire(&name()).await.expect("retired");
+    write(&engine, upsert([(9, 90)])).await;
+    engine.purge(&name()).await.expect("purged");
+    let error = engine.undelete(&name()).await.expect_err("not its own");
+    assert_eq!(error.code(), Code::NamespaceReaped);
+    reap(&engine).await;
+    for id in ids {
+        assert_eq!(keys_of(&bucket, id).await.len(), 2);
+    }
+}
+
+#[tokio::test]
 async fn reap_on_a_remote_store_keeps_the_log_until_freshness_proofs_expire() {
     let dated = Arc::new(DatedBucket::new(
         memory(),

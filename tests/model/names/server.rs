@@ -307,6 +307,19 @@ impl Server {
             (Some((RecordKind::Dropped, ns)), Op::Undelete) => {
                 self.phase = Phase::Restoring { ns, next }
             }
+            (Some((RecordKind::Dropped, ns)), Op::Delete { purge: true })
+                if world.logs[ns].life == Lifecycle::Dropped =>
+            {
+                world.deleted_at[ns] = None;
+                // The record exists, so only the mark is new.
+                self.phase = Phase::Freeing {
+                    ns,
+                    next: record,
+                    since: Some(purged(&world.logs[ns])),
+                    marked: false,
+                    ends: true,
+                };
+            }
             // Not found.
             _ => self.finish(),
         }

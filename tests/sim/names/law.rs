@@ -87,11 +87,19 @@ impl Operation {
 
     fn after_delete(&self, state: &NameState, purge: bool) -> Option<NameState> {
         let mut deleted = state.deleted.clone();
-        deleted.push(Deletion {
-            documents: state.live.clone()?,
-            since_ms: self.sent_ms,
-            purged_at: purge.then_some(self.answered),
-        });
+        match &state.live {
+            Some(documents) => deleted.push(Deletion {
+                documents: documents.clone(),
+                since_ms: self.sent_ms,
+                purged_at: None,
+            }),
+            None if purge => {}
+            None => return None,
+        }
+        if purge {
+            let last = deleted.last_mut()?;
+            last.purged_at = Some(last.purged_at.unwrap_or(u64::MAX).min(self.answered));
+        }
         Some(NameState {
             deleted,
             ..NameState::default()
@@ -129,6 +137,10 @@ impl Event for Operation {
             }
             (Request::Read, Observation::Rows(rows)) => state.live.as_ref() == Some(rows),
             (Request::Undelete, Observation::NotFound) => *state == NameState::default(),
+            (Request::Delete { purge: true }, Observation::NotFound) => {
+                let last = state.deleted.last();
+                !is_live && last.is_none_or(|deletion| self.may_be_gone(deletion))
+            }
             (_, Observation::NotFound) => !is_live,
             (Request::Delete { purge }, Observation::Done | Observation::Unknown) => {
                 return self.after_delete(state, purge);
@@ -270,6 +282,10 @@ mod tests {
                     DELETE,
                     (Request::Undelete, Observation::Gone),
                 ],
+            ),
+            (
+                "a purge misses a deleted namespace",
+                vec![WRITE, DELETE, (PURGE.0, Observation::NotFound)],
             ),
             (
                 "a purge is undone",
