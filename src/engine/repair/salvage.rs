@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::catalog::Catalog;
 use crate::catalog::name::{self, NameBinding};
-use crate::error::{Error, ErrorKind, Fact, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::format::wal::{self as codec, Body};
 use crate::format::{Effects, path};
 use crate::lsm::{Entry, Rotation, SlotHeader, State};
@@ -18,6 +18,7 @@ use crate::manifest::{self, LoadOptions};
 use crate::namespace::{Namespace, not_found, open_log_at};
 use crate::store::create_once;
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, Nonce, SlotName, WalSeq};
+use crate::wal::gap_error;
 
 /// Maximum slots discarded per log. Beyond this, restore from a backup.
 const DISCARDED_SLOTS_MAX: usize = 1_000;
@@ -35,7 +36,7 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
         let open_result = catalog.open_incarnation(name, id, record).await;
         let (slot, error) = match open_result {
             Ok(namespace) => match find_hole(catalog, &namespace).await? {
-                Some(slot) => (slot, missing_slot_error(id, slot)),
+                Some(slot) => (slot, gap_error(id, slot)),
                 None => return Ok(lost_slots),
             },
             Err(error) => match damaged_slot(id, &error) {
@@ -230,12 +231,6 @@ async fn replacement_schema(
         schema.next_attr_id = schema.next_attr_id.saturating_add(RESERVED_ATTRIBUTE_IDS);
         Arc::new(schema)
     }))
-}
-
-fn missing_slot_error(id: NamespaceId, slot: SlotName) -> Error {
-    let key = path::slot(id, slot);
-    Error::corrupted(format!("object `{key}` is missing, but later slots exist"))
-        .with_fact(Fact::Object(key))
 }
 
 /// The slot that `error` reports as corrupt or missing.

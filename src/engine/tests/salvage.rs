@@ -5,6 +5,7 @@ use super::*;
 use crate::error::Code;
 use crate::format::path;
 use crate::lsm::Rotation;
+use crate::store::StoreKind;
 use crate::types::document::AttributeSpec;
 use crate::types::{AttributeType, FullTextChange, ScalarType, Tokenizer, limits};
 
@@ -234,5 +235,34 @@ async fn losing_any_slot_loses_at_most_one_slots_documents() {
                 assert_eq!(rows(&third).await.len(), left + 1, "{case}");
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn gap_before_a_slot_that_was_read_stops_the_namespace_until_its_loss_is_accepted() {
+    for kind in [StoreKind::Http, StoreKind::Local] {
+        let bucket: Arc<dyn Bucket> = Arc::new(DatedBucket::new(memory(), kind, 1_700_000_000_000));
+        let writer = engine_on(Arc::clone(&bucket), 1);
+        for id in 1..=4 {
+            write(&writer, upsert([(id, id * 10)])).await;
+        }
+        writer.finish().await;
+        let key = slots(&bucket).await.swap_remove(0);
+        bucket.delete(&key).await.expect("it goes");
+        let other = engine_on(Arc::clone(&bucket), 2);
+        for outcome in [
+            other.query_one(&name(), all()).await.map(drop),
+            other
+                .write(&name(), upsert([(9, 90)]), None)
+                .await
+                .map(drop),
+        ] {
+            let error = outcome.expect_err("a gap");
+            assert_eq!(error.code(), Code::DataCorrupt, "{kind:?}: {error}");
+            assert_eq!(error.object(), Some(key.as_str()));
+        }
+        let lost = other.admin().accept_loss(&name()).await;
+        assert_eq!(lost.expect("it reads on"), [key]);
+        assert_eq!(rows(&other).await, [(1, 10), (3, 30), (4, 40)]);
     }
 }

@@ -9,7 +9,7 @@ use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, ApplyOutcome, Rotation, State};
 use crate::store::StoreKind;
-use crate::types::{SlotName, WalSeq};
+use crate::types::{NamespaceId, SlotName, WalSeq};
 
 /// Slots after which a remote log is read in growing windows. One at a time, a reader might never catch up with a busy writer.
 const READ_AHEAD_AFTER_SLOTS: usize = 3;
@@ -37,9 +37,9 @@ pub enum AdvanceOutcome {
 impl Wal {
     /// Advances `state` to the end of the log. `proof` must belong to it or to an earlier state. Costs one GET per slot
     /// applied, one for the first missing slot, and one for the anchor unless the proof is fresh by the store's clock. Reading
-    /// ahead adds up to twice as many that find nothing, or a first window.
+    /// ahead adds up to twice as many that find nothing, or a first window; in a local directory, one.
     ///
-    /// Errors: `Unavailable`; `Corrupted` naming a corrupt slot, which is never skipped. Cancel safe: nothing changes.
+    /// Errors: `Unavailable`; `Corrupted` naming a slot that is corrupt, or missing before one that was read. Cancel safe: nothing changes.
     pub async fn advance(&self, state: State, proof: Proof) -> Result<AdvanceOutcome> {
         self.run(state, WalSeq(u64::MAX), proof).await
     }
@@ -59,14 +59,7 @@ impl Wal {
         read_ahead: &mut BTreeMap<SlotName, Result<ReadSlot>>,
     ) -> Result<ReadSlot> {
         if n_slots > 1 && !read_ahead.contains_key(&slot) {
-            let next = |slot: &SlotName| {
-                let idx = slot.idx.saturating_add(1);
-                if idx < rotation.slots_max {
-                    return Some(SlotName { idx, ..*slot });
-                }
-                let block = slot.block.checked_add(1)?;
-                Some(SlotName { block, idx: 0 })
-            };
+            let next = |slot: &SlotName| slot_after(*slot, rotation);
             let names = std::iter::successors(Some(slot), next).take(n_slots as usize);
             let slots = join_all(names.clone().map(|name| self.find_slot(name))).await;
             *read_ahead = names.zip(slots).collect();
@@ -75,6 +68,22 @@ impl Wal {
             Some(outcome) => outcome,
             None => self.find_slot(slot).await,
         }
+    }
+
+    /// Whether a slot after a missing one is known to exist. Only a local directory is asked, where that is no round trip.
+    async fn has_later_slot(
+        &self,
+        slot: SlotName,
+        rotation: Rotation,
+        read_ahead: &mut BTreeMap<SlotName, Result<ReadSlot>>,
+    ) -> bool {
+        if self.bucket.kind() == StoreKind::Local
+            && let Some(next_slot) = slot_after(slot, rotation)
+        {
+            return matches!(self.find_slot(next_slot).await, Ok(ReadSlot::Found(..)));
+        }
+        let mut later_reads = read_ahead.range(slot..);
+        later_reads.any(|(_, read)| matches!(read, Ok(ReadSlot::Found(..))))
     }
 
     async fn run(
@@ -112,37 +121,49 @@ impl Wal {
         };
         loop {
             step = match step {
-                AdvanceStep::ReadSlot { slot } => match self
-                    .read_with_next(
-                        slot,
-                        window(&advance, adopted_slots.len()),
-                        advance.tentative().rotation,
-                        &mut read_ahead,
-                    )
-                    .await?
-                {
-                    ReadSlot::Found(slot, _) => match advance.found(&slot.header, &slot.entry) {
-                        Ok((applied, next)) => {
-                            adopted_slots.push((*slot, applied));
-                            next
+                AdvanceStep::ReadSlot { slot } => {
+                    let rotation = advance.tentative().rotation;
+                    let n_slots = window(&advance, adopted_slots.len());
+                    let mut read = self
+                        .read_with_next(slot, n_slots, rotation, &mut read_ahead)
+                        .await?;
+                    let has_later_slot = matches!(read, ReadSlot::Missing { .. })
+                        && self.has_later_slot(slot, rotation, &mut read_ahead).await;
+                    if has_later_slot {
+                        // A writer may have created both between the two reads.
+                        read = self.find_slot(slot).await?;
+                    }
+                    match read {
+                        ReadSlot::Found(slot, _) => {
+                            match advance.found(&slot.header, &slot.entry) {
+                                Ok((applied, next)) => {
+                                    adopted_slots.push((*slot, applied));
+                                    next
+                                }
+                                Err(error) => {
+                                    let key = path::slot(self.id, slot.header.slot);
+                                    rejection = Some(error.with_fact(Fact::Object(key)));
+                                    advance.step(AdvanceEvent::Rejected)
+                                }
+                            }
                         }
-                        Err(error) => {
-                            let key = path::slot(self.id, slot.header.slot);
-                            rejection = Some(error.with_fact(Fact::Object(key)));
+                        // Even a fresh proof says nothing about what the slot held.
+                        ReadSlot::Erased => advance.step(AdvanceEvent::AnchorBroken),
+                        // Slots are created in order, so this one was removed. The anchor tells whether a truncation did that.
+                        ReadSlot::Missing { .. } if has_later_slot => {
+                            rejection = Some(gap_error(self.id, slot));
                             advance.step(AdvanceEvent::Rejected)
                         }
-                    },
-                    // Even a fresh proof says nothing about what the slot held.
-                    ReadSlot::Erased => advance.step(AdvanceEvent::AnchorBroken),
-                    ReadSlot::Missing { store_date } => {
-                        missing_date = store_date;
-                        // In a window, earlier slots may have been read after this one, so its date proves nothing about them.
-                        let was_read_last = adopted_slots.len() < n_single_slots
-                            || self.bucket.kind() != StoreKind::Http;
-                        let is_fresh = was_read_last && self.is_fresh(proof, store_date);
-                        advance.step(AdvanceEvent::Missing { fresh: is_fresh })
+                        ReadSlot::Missing { store_date } => {
+                            missing_date = store_date;
+                            // In a window, earlier slots may have been read after this one, so its date proves nothing about them.
+                            let was_read_last = adopted_slots.len() < n_single_slots
+                                || self.bucket.kind() != StoreKind::Http;
+                            let is_fresh = was_read_last && self.is_fresh(proof, store_date);
+                            advance.step(AdvanceEvent::Missing { fresh: is_fresh })
+                        }
                     }
-                },
+                }
                 AdvanceStep::CheckAnchor(anchor) => {
                     if self.anchor_holds(anchor).await? {
                         proof.renew(self.plausible(missing_date));
@@ -167,4 +188,25 @@ impl Wal {
             };
         }
     }
+}
+
+/// The slot that follows another, unless its size ends the block early.
+fn slot_after(slot: SlotName, rotation: Rotation) -> Option<SlotName> {
+    let idx = slot.idx.saturating_add(1);
+    if idx < rotation.slots_max {
+        return Some(SlotName { idx, ..slot });
+    }
+    let block = slot.block.checked_add(1)?;
+    Some(SlotName { block, idx: 0 })
+}
+
+/// The error for a slot that is missing from the middle of a log.
+pub(crate) fn gap_error(id: NamespaceId, slot: SlotName) -> Error {
+    let key = path::slot(id, slot);
+    Error::corrupted(format!(
+        "object `{key}` is missing, but later slots exist: restore it from a copy of the bucket, or see docs/recovery.md"
+    ))
+    .with_fact(Fact::Object(key))
+    .with_fact(Fact::Expected("a slot".into()))
+    .with_fact(Fact::Found("none".into()))
 }

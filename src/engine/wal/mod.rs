@@ -18,6 +18,7 @@ use crate::types::{Clock, Entropy, NamespaceId, SlotName, Timestamp, limits};
 
 pub use crate::lsm::Proof;
 pub use advance::AdvanceOutcome;
+pub(crate) use advance::gap_error;
 pub use append::AppendStatus;
 pub use probe::ProbeOutcome;
 pub use search::SlotReader;
