@@ -113,7 +113,7 @@ impl Jobs {
         let unfinished_work = run.unfinished_work.into_inner().into_iter();
         let unfinished_names = unfinished_work.map(|((name, _), id)| (id, name));
         shared.put_dirty_hints(unfinished_names.collect()).await?;
-        maintain::delete_objects(&*shared.bucket, spent_keys).await?;
+        maintain::delete_objects(shared, spent_keys).await?;
         outcome?;
         Ok(run.report.into_inner())
     }

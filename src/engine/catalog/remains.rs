@@ -92,7 +92,7 @@ impl Remains {
         }
         let keys = files.into_keys().chain(self.metadata.iter().cloned());
         Ok((
-            maintain::delete_objects(bucket, keys.collect()).await?,
+            maintain::delete_objects(shared, keys.collect()).await?,
             is_pinned,
         ))
     }

@@ -101,7 +101,7 @@ pub(super) async fn delete_manifests(
     let state = Arc::clone(&namespace.view().state);
     let released_seqs = seqs.filter(|seq| state.has_released(*seq));
     let keys = released_seqs.map(|seq| path::manifest(namespace.id(), seq));
-    delete_objects(&*namespace.shared.bucket, keys.collect())
+    delete_objects(&namespace.shared, keys.collect())
         .await
         .map(drop)
 }

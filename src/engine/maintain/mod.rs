@@ -44,7 +44,7 @@ pub(crate) use self::commit::commit_claimed;
 pub(crate) use self::commit::{append_plain, commit_in_lifecycle, commit_notes, commit_with};
 pub use self::compact::CompactionReport;
 pub(crate) use self::compact::{CompactionPause, compact, pause_compactions, rewrite};
-pub(crate) use self::delete::delete_objects;
+pub(crate) use self::delete::{delete_objects, remove_each};
 pub(crate) use self::due_work::merge_and_index;
 pub use self::flush::FlushOutcome;
 pub(crate) use self::flush::{

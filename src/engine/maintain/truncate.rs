@@ -6,10 +6,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::commit::append_plain;
-use super::delete::delete_objects;
+use super::delete::{delete_objects, remove_each};
 use super::job::spawn_job;
 use super::manifests::{
     delete_manifests, history_window, list_manifests, load_manifest, refresh_hint,
@@ -34,8 +33,6 @@ const AZURE_LOG_GRACE_MS: u64 = 30 * LOG_GRACE_MS;
 const FLOOR_MARKERS_MAX: u64 = 60;
 /// Manifests released per truncation if no block is. An entry for each would cost more than it saves.
 const RELEASED_MANIFESTS_MIN: usize = 8;
-/// Slots emptied at once.
-const ERASE_CONCURRENCY: usize = 16;
 /// Slots per list request.
 const SLOTS_PER_REQUEST: usize = 1_000;
 
@@ -289,7 +286,11 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
     let obsolete_markers = markers
         .into_iter()
         .filter(|(marked_floor, ..)| *marked_floor < safe_floor);
-    delete_objects(bucket, obsolete_markers.map(|(.., key)| key).collect()).await?;
+    delete_objects(
+        &namespace.shared,
+        obsolete_markers.map(|(.., key)| key).collect(),
+    )
+    .await?;
     Ok(safe_floor)
 }
 
@@ -310,14 +311,12 @@ pub(crate) async fn erase_slots_below(
         object.size_bytes != erased_slot.len() as u64
             && path::parse_slot(id, &object.key).is_ok_and(|slot| slot.block < floor)
     };
-    let due_slots: Vec<ListEntry> = listing.into_iter().filter(is_due).collect();
-    let erase = |slot: ListEntry| {
+    let keys = Vec::from_iter(listing.into_iter().filter(is_due).map(|slot| slot.key));
+    let erase = |key: String| {
         let bytes = erased_slot.clone();
-        async move { shared.bucket.put(&slot.key, bytes).await }
+        async move { shared.bucket.put(&key, bytes).await }
     };
-    let writes = stream::iter(due_slots).map(erase);
-    let writes = writes.buffer_unordered(ERASE_CONCURRENCY);
-    Ok(writes.try_collect().await?)
+    remove_each(shared, keys, erase).await
 }
 
 /// The grace period of truncated slots on an HTTP store.
@@ -396,7 +395,7 @@ pub(crate) async fn delete_listed_blocks(
         }
         deletion.n_slots += keys.len() as u64;
         keys.retain(|key| *key != head);
-        delete_objects(bucket, keys).await?;
+        delete_objects(shared, keys).await?;
         if delete_failpoint.after().await.is_some() {
             return Err(Error::outcome_unknown("failpoint t2"));
         }

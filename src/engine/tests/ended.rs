@@ -1,5 +1,9 @@
 //! Deleted namespaces can be restored within the grace period, and leave only a tombstone after it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use async_trait::async_trait;
+
 use super::tools::{count_of, flush, orphans, write};
 use super::*;
 use crate::catalog::name as names;
@@ -10,9 +14,10 @@ use crate::format::record::NameRecord;
 use crate::lsm::Entry;
 use crate::lsm::state::Lifecycle;
 use crate::maintain;
+use crate::runtime::clock::sleep_ms;
 use crate::store::dated::DatedBucket;
 use crate::store::fault::FaultRates;
-use crate::store::{Ownership, StoreKind};
+use crate::store::{Layer, Ownership, StoreError, StoreKind};
 use crate::types::NamespaceId;
 
 /// An engine with the given undelete period and no background work.
@@ -467,4 +472,52 @@ async fn stale_flush_of_a_reaped_namespace_fails_and_leaves_no_stray_slot() {
     reap(&engine).await;
     assert_eq!(keys_of(&bucket, id).await.len(), 2);
     assert_eq!(engine.admin().mark_strays(true).await.expect("a look"), 0);
+}
+
+/// A store whose deletes take time, and that notes how many have overlapped.
+#[derive(Debug)]
+struct SlowDeletes {
+    inner: Arc<dyn Bucket>,
+    n_running: AtomicU64,
+    n_running_max: AtomicU64,
+}
+
+#[async_trait]
+impl Layer for SlowDeletes {
+    fn wrapped(&self) -> &dyn Bucket {
+        &*self.inner
+    }
+
+    async fn on_delete(&self, key: &str) -> Result<(), StoreError> {
+        let n_running = self.n_running.fetch_add(1, Ordering::SeqCst) + 1;
+        self.n_running_max.fetch_max(n_running, Ordering::SeqCst);
+        sleep_ms(50).await;
+        self.n_running.fetch_sub(1, Ordering::SeqCst);
+        self.inner.delete(key).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn namespaces_that_are_reaped_together_share_one_bound_on_deletes() {
+    const N_NAMESPACES: u64 = 8;
+    let bucket = memory();
+    let engine = keeping(&bucket, 1, 0);
+    for _ in 0..N_NAMESPACES {
+        for id in 0..40 {
+            write(&engine, upsert([(id, id)])).await;
+        }
+        engine.delete(&name()).await.expect("dropped");
+    }
+    let slow = Arc::new(SlowDeletes {
+        inner: bucket,
+        n_running: AtomicU64::new(0),
+        n_running_max: AtomicU64::new(0),
+    });
+    let reaper = engine_with(Arc::clone(&slow) as Arc<dyn Bucket>, 2, grace_of(0));
+    assert_eq!(reap(&reaper).await.namespaces, N_NAMESPACES);
+    let n_running_max = slow.n_running_max.load(Ordering::SeqCst);
+    assert!(
+        (32..=32 + N_NAMESPACES).contains(&n_running_max),
+        "{n_running_max}"
+    );
 }

@@ -12,7 +12,7 @@ use futures::stream::{self, StreamExt};
 
 use super::{REQUEST_CONCURRENCY, Repository};
 use crate::error::{Code, Result};
-use crate::maintain::delete_objects;
+use crate::maintain::remove_each;
 use crate::store::{GetOutcome, ListEntry};
 use crate::types::Timestamp;
 
@@ -64,7 +64,8 @@ impl Repository {
             return Ok(());
         }
         let garbage = garbage.into_keys().collect();
-        delete_objects(&*self.bucket, garbage).await.map(drop)
+        let delete = |key: String| async move { self.bucket.delete(&key).await };
+        remove_each(&self.shared, garbage, delete).await
     }
 
     /// Takes the files that manifests under a revoked key may list out of `garbage`.

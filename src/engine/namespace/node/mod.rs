@@ -79,6 +79,9 @@ const PREFETCHED_SEGMENTS_MAX: usize = 64;
 /// Segments read concurrently. Above the usual segment count, so that none has to queue.
 pub(crate) const SEGMENT_CONCURRENCY: usize = 32;
 
+/// Requests that remove objects at once, besides one for each job.
+const SHARED_REMOVALS: usize = 32;
+
 /// Longest wait for the memory of a bulk load's run, milliseconds.
 const BULK_MEMORY_WAIT_MS: u64 = 30_000;
 
@@ -149,13 +152,15 @@ pub(crate) struct QueryState {
     pub(crate) whole_fetches: Semaphore,
 }
 
-/// A single permit for each kind of job, so that a node runs one of a kind at a time.
+/// The permits of background work. Each kind of job has a single one, so that a node runs one of a kind at a time.
 #[derive(Debug)]
 pub(crate) struct JobPermits {
     pub(crate) index_builds: Semaphore,
     pub(crate) vector_index_builds: Semaphore,
     pub(crate) compactions: Semaphore,
     pub(crate) collections: Semaphore,
+    /// Requests that remove objects.
+    pub(crate) removals: Semaphore,
 }
 
 /// The memory that requests reserve for their work.
@@ -259,6 +264,7 @@ impl NodeState {
                 vector_index_builds: Semaphore::new(1),
                 compactions: Semaphore::new(1),
                 collections: Semaphore::new(1),
+                removals: Semaphore::new(SHARED_REMOVALS),
             },
             work_memory: WorkMemory {
                 bulk: MemoryBudget::new("bulk loads", options.bulk_bytes, BULK_MEMORY_WAIT_MS),

@@ -167,7 +167,7 @@ impl<'a> Workspace<'a> {
         keys.sort_unstable();
         keys.dedup();
         let namespace = self.namespace;
-        if let Err(error) = delete_objects(&*namespace.shared.bucket, keys).await {
+        if let Err(error) = delete_objects(&namespace.shared, keys).await {
             tracing::debug!(namespace = %namespace.name, error = error.chain(), "failed to delete the working files of a build");
         }
     }
