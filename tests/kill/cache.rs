@@ -184,7 +184,7 @@ fn cache_folder_is_filled_again_once_writes_succeed_again() {
     sleep(Duration::from_millis(2_500));
     limit("unlimited");
     let used_bytes = || {
-        let sizes = files(&folder.join("v1/others")).into_iter();
+        let sizes = files(&folder.join("v2/others")).into_iter();
         let blocks = sizes.filter_map(|(path, _)| Some(fs::metadata(path).ok()?.blocks()));
         512 * blocks.sum::<u64>()
     };

@@ -7,7 +7,7 @@ use elacsym::runtime::allocator::is_from_mimalloc;
 use elacsym::runtime::fork;
 use mimalloc::MiMalloc;
 
-/// Blocks with this alignment are zeroed. They are the buffers of the disk cache, which writes their unused bytes to the disk.
+/// Blocks with this alignment are zeroed. The disk cache writes the unused bytes of such blocks, its index pages, to the disk.
 const IO_BUFFER_ALIGNMENT: usize = 4 << 10;
 
 /// Python's own allocations are not affected.

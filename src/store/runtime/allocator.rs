@@ -28,7 +28,7 @@ mod counting {
     /// A smaller block is not worth a system call.
     const RELEASED_BYTES_MIN: usize = 32 << 10;
 
-    /// The alignment of the disk cache's buffers. foyer does not clear them, and writes their unused bytes to the disk.
+    /// The alignment of the disk cache's buffers. foyer does not clear them, and writes the unused bytes of its index pages to the disk.
     const IO_BUFFER_ALIGNMENT: usize = 4 << 10;
 
     /// mimalloc, with the count on which [allowances](crate::error::allowance) rest.

@@ -25,7 +25,9 @@ use crate::runtime::tasks::Tasks;
 use crate::types::lock::Mutex;
 
 /// Subdirectory for the current format. A new format needs a new name.
-const FORMAT_VERSION: &str = "v1";
+const FORMAT_VERSION: &str = "v2";
+/// Subdirectory of the earlier format, which no clearing would reach.
+const EARLIER_FORMAT_VERSION: &str = "v1";
 
 /// The file that holds the stamp of the last clearing, as two numbers.
 const STAMP_FILE: &str = "CLEARED";
@@ -35,6 +37,8 @@ const PARTITION_DIVISOR: u64 = 8;
 
 /// The size to which foyer aligns each part, bytes.
 const PAGE_BYTES: usize = 4 << 10;
+/// The size of the header that foyer writes before a part, bytes.
+const ENTRY_HEADER_BYTES: usize = 36;
 
 /// Write buffer size, bytes. Writes are dropped while it is full.
 const BUFFER_BYTES: usize = 16 << 20;
@@ -87,6 +91,19 @@ impl CacheFolder {
         lock: File,
         marker: Option<Marker>,
     ) -> Result<Self> {
+        // After a downgrade, the earlier release has followed erasures without clearing this one's files.
+        if tokio::fs::try_exists(path.join(EARLIER_FORMAT_VERSION))
+            .await
+            .unwrap_or(true)
+        {
+            for version in [FORMAT_VERSION, EARLIER_FORMAT_VERSION] {
+                if let Err(error) = tokio::fs::remove_dir_all(path.join(version)).await
+                    && error.kind() != ErrorKind::NotFound
+                {
+                    return Err(unusable_folder_error(path, &error));
+                }
+            }
+        }
         let share_bytes = bytes / PARTITION_DIVISOR;
         let supervisors = Tasks::default();
         let partition = async |name, bytes, buffer_bytes| {
@@ -237,19 +254,36 @@ impl Code for PartKey {
     }
 }
 
+/// A part is the length of its padding, that many zeroes, its sum and its bytes. With them an entry fills its last page, whose rest
+/// foyer would write as it finds it in memory.
 impl Code for StoredPart {
     fn encode(&self, writer: &mut impl Write) -> foyer::Result<()> {
-        let write_result = writer.write_all(&self.sum.to_le_bytes());
-        write_result
+        let entry_bytes =
+            ENTRY_HEADER_BYTES + size_of::<u16>() + self.estimated_size() + PartKey::BYTES;
+        let padding_bytes = entry_bytes.next_multiple_of(PAGE_BYTES) - entry_bytes;
+        let zeroes = [0_u8; PAGE_BYTES];
+        writer
+            .write_all(&(padding_bytes as u16).to_le_bytes())
+            .and_then(|()| writer.write_all(&zeroes[..padding_bytes]))
+            .and_then(|()| writer.write_all(&self.sum.to_le_bytes()))
             .and_then(|()| writer.write_all(&self.bytes))
             .map_err(foyer::Error::io_error)
     }
 
     /// Expects `reader` to contain exactly one part.
     fn decode(reader: &mut impl Read) -> foyer::Result<Self> {
-        let (mut sum, mut bytes) = ([0; 4], Vec::new());
-        let read_result = reader.read_exact(&mut sum);
-        read_result
+        let mut length = [0; 2];
+        reader
+            .read_exact(&mut length)
+            .map_err(foyer::Error::io_error)?;
+        // A wrong length fails the sum.
+        let padding_bytes = usize::from(u16::from_le_bytes(length)) % PAGE_BYTES;
+        let mut padding = [0_u8; PAGE_BYTES];
+        let mut sum = [0; 4];
+        let mut bytes = Vec::new();
+        reader
+            .read_exact(&mut padding[..padding_bytes])
+            .and_then(|()| reader.read_exact(&mut sum))
             .and_then(|()| reader.read_to_end(&mut bytes))
             .map_err(foyer::Error::io_error)?;
         Ok(Self {

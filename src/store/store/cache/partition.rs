@@ -221,6 +221,29 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn rest_of_an_entrys_last_page_shows_nothing_of_the_write_buffer() {
+        const MARK: [u8; 8] = [0xab; 8];
+        const LARGE_BYTES: usize = 10_000;
+        const N_LARGE: usize = 3;
+        let folder = tempfile::tempdir().expect("a folder");
+        let partition = with_a_part(folder.path().to_owned()).await;
+        // The large parts soil both write buffers.
+        for (hash, n_bytes) in (2..).zip([LARGE_BYTES; N_LARGE].into_iter().chain([1; 3])) {
+            let bytes = Bytes::from(vec![MARK[0]; n_bytes]);
+            partition.put(PartKey { hash, ..KEY }, StoredPart { bytes, sum: 0 });
+            partition.cache().storage().wait().await;
+        }
+        let mut n_marks = 0;
+        for file in std::fs::read_dir(folder.path()).expect("a listing") {
+            let bytes = std::fs::read(file.expect("an entry").path()).expect("a file");
+            // The first page is foyer's index.
+            let windows = bytes.windows(MARK.len()).skip(4 << 10).take(256 << 10);
+            n_marks += windows.filter(|window| *window == MARK).count();
+        }
+        assert_eq!(n_marks, N_LARGE * (LARGE_BYTES + 1 - MARK.len()));
+    }
+
+    #[tokio::test]
     async fn clearing_at_any_step_of_a_probe_or_a_reopening_fails_neither_and_leaves_no_part() {
         for is_probe in [false, true] {
             for n_steps in 1.. {

@@ -263,7 +263,7 @@ async fn corrupt_cache_folder_opens_and_falls_back_to_the_store() {
     drop((setup, first_folder));
     let mut n_damaged = 0;
     for room in ["sources", "others"] {
-        let room = folder.path().join("v1").join(room);
+        let room = folder.path().join("v2").join(room);
         for entry in std::fs::read_dir(room).expect("a room") {
             let path = entry.expect("an entry").path();
             let mut bytes = std::fs::read(&path).expect("a file");
