@@ -306,7 +306,8 @@ def test_sharding_and_pinning_appear_in_the_metadata_and_wrong_values_change_not
 
 
 def test_server_is_lagging_while_it_cannot_read_a_commit_of_another(processes):
-    first, second = start(processes, size=2)
+    # The first server must not take its missing commit for a replaced bucket.
+    first, second = start(processes, "--set=background.interval=10m", size=2)
     first.write(1)
     assert second.ids() == [1]
     second.process.send_signal(signal.SIGSTOP)

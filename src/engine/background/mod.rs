@@ -11,6 +11,7 @@ mod finder;
 mod own_hints;
 mod schedule;
 mod single_run;
+mod store_watch;
 mod sweep;
 mod tails;
 #[cfg(test)]

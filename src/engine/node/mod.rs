@@ -133,7 +133,7 @@ impl Node {
         )
     }
 
-    /// Starts the background loop and the removal of files left by crashes, unless the process scales to zero.
+    /// Starts the background loop, the watch for another store and the removal of files left by crashes, unless the process scales to zero.
     pub fn start_background(&mut self, settings: &Settings) {
         self.start_background_with(settings, ModelLoading::AtStart);
     }
@@ -150,6 +150,11 @@ impl Node {
                 .start(self.world.clone(), options, loading),
         );
         self.sweeper.spawn(sweep(settings.storage.url.clone()));
+        // Raising either setting asks for less polling.
+        let interval_ms = options.interval_ms.max(settings.auth.refresh_ms);
+        let jobs = self.engine.jobs().clone();
+        self.sweeper
+            .spawn(async move { jobs.watch_store(interval_ms).await });
     }
 
     /// The engine.

@@ -41,6 +41,7 @@ mod live_masks;
 mod lives;
 mod marks;
 mod opening;
+mod other_store;
 mod own_commits;
 mod pages;
 mod questions;

@@ -3,6 +3,7 @@
 mod admission;
 mod clearing;
 mod creation;
+mod fence;
 mod growth;
 mod keys;
 mod ledger;
@@ -18,7 +19,7 @@ mod warm;
 mod warm_plan;
 mod writable;
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -26,6 +27,7 @@ use futures::future::{self, BoxFuture, FutureExt};
 use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 
 use self::admission::Admission;
+use self::fence::FenceLayer;
 use self::growth::GrowthBudget;
 use self::keys::{Keys, NamespaceKeyLayer};
 use self::ledger::{Ledger, LedgerLayer};
@@ -180,6 +182,8 @@ pub(crate) struct StoreHealth {
     pub(crate) unreadable_namespaces: UnreadableNamespaces,
     /// Replacements for the damaged index files of snapshots.
     pub(crate) memory_indexes: Arc<MemoryIndexes>,
+    /// Whether the bucket's contents were replaced. If so, every request to it fails.
+    pub(crate) is_replaced: Arc<AtomicBool>,
 }
 
 /// The work that open namespaces report to the background loops.
@@ -207,7 +211,10 @@ impl NodeState {
         };
         let bucket: Arc<dyn Bucket> = Arc::new(MemoryIndexLayer {
             wrapped_bucket: Arc::new(LedgerLayer {
-                wrapped_bucket: keyed_bucket,
+                wrapped_bucket: Arc::new(FenceLayer {
+                    wrapped_bucket: keyed_bucket,
+                    is_replaced: Arc::clone(&store_health.is_replaced),
+                }),
                 ledger: Arc::clone(&ledger),
             }),
             indexes: Arc::clone(&store_health.memory_indexes),

@@ -1,0 +1,141 @@
+//! Notices that the bucket's contents were replaced, and stops the node.
+//!
+//! Another store, or an emptied one, differs in the id in `STORE`. An earlier copy of the same store lacks the newest commit that the
+//! node knows. Keys, caches and running jobs all derive from the old contents, so the node reopens nothing. Nor does it exit, since a
+//! restart would set up a new store in a bucket that is being refilled.
+
+use std::sync::atomic::Ordering;
+
+use super::Jobs;
+use crate::boxed;
+use crate::error::Result;
+use crate::format::path;
+use crate::format::record::{self, StoreRecord};
+use crate::lsm::state::Anchor;
+use crate::namespace::{Namespace, NodeState};
+use crate::runtime::clock::sleep_ms;
+use crate::store::read_decoded;
+use crate::types::{NamespaceId, SlotName, Timestamp, WalSeq};
+
+/// The signs by which a node knows its store.
+#[derive(Debug, Default)]
+struct Landmarks {
+    store_id: Option<NamespaceId>,
+    /// The newest commit that was known at the previous check. A later one may have gone into the new contents.
+    commit: Option<Commit>,
+}
+
+/// A slot that the node has applied.
+#[derive(Debug, Clone, Copy)]
+struct Commit {
+    written_at: Timestamp,
+    seq: WalSeq,
+    namespace: NamespaceId,
+    slot: SlotName,
+    anchor: Anchor,
+}
+
+impl Commit {
+    fn last_of(namespace: &Namespace) -> Option<Self> {
+        let view = namespace.view();
+        Some(Self {
+            written_at: view.state.written_at,
+            seq: view.state.seq,
+            namespace: namespace.id(),
+            slot: view.state.slot_of(view.state.seq)?,
+            anchor: view.state.anchor(),
+        })
+    }
+
+    fn newest(commits: impl Iterator<Item = Self>) -> Option<Self> {
+        commits.max_by_key(|commit| (commit.written_at, commit.seq, commit.namespace))
+    }
+
+    /// Whether the bucket has the slot, or a manifest that covers it, as it has before any truncation.
+    async fn is_in(self, shared: &NodeState) -> Result<bool> {
+        let bucket = &*shared.bucket;
+        let id = self.namespace;
+        let key = path::slot(id, self.slot);
+        match bucket.get_range(&key, 0..1).await {
+            Err(error) if error.is_key_refused() => return Ok(true),
+            Err(error) => return Err(error.into()),
+            Ok(outcome) if !outcome.is_missing() => return Ok(true),
+            Ok(_) => {}
+        }
+        // A truncation deletes the head first. The manifest may be one that this node has written into the new contents.
+        if shared.wal(id).anchor_holds(self.anchor).await? {
+            return Ok(false);
+        }
+        let prefix = path::manifest_prefix(id);
+        let manifests = bucket.list(&prefix, None, None).await?;
+        Ok(manifests.iter().any(|manifest| {
+            path::parse_manifest(id, &manifest.key).is_ok_and(|seq| seq >= self.seq)
+        }))
+    }
+}
+
+impl Landmarks {
+    /// Whether the bucket has them all. Learns the store's id if it is not known yet.
+    async fn are_in(&mut self, shared: &NodeState) -> Result<bool> {
+        let store_record: Option<StoreRecord> =
+            read_decoded(&*shared.bucket, path::STORE, record::decode).await?;
+        let store_id = store_record.map(|store_record| store_record.store);
+        self.store_id = self.store_id.or(store_id);
+        if self.store_id != store_id {
+            return Ok(false);
+        }
+        match self.commit {
+            Some(commit) => commit.is_in(shared).await,
+            None => Ok(true),
+        }
+    }
+}
+
+impl Jobs {
+    /// Checks the store once per interval while a namespace is open, until it turns out to be another one. Cancel safe.
+    #[boxed]
+    pub(crate) async fn watch_store(&self, interval_ms: u64) {
+        let mut landmarks = Landmarks::default();
+        loop {
+            sleep_ms(interval_ms).await;
+            // Taken before the check, which thus vouches for it.
+            let newest_commit = self.newest_commit();
+            if newest_commit.is_none() && landmarks.store_id.is_some() {
+                continue;
+            }
+            let mut verdict = landmarks.are_in(&self.shared).await;
+            if matches!(verdict, Ok(false)) {
+                // A listing is no snapshot.
+                verdict = landmarks.are_in(&self.shared).await;
+            }
+            match verdict {
+                Ok(true) => {
+                    landmarks.commit =
+                        Commit::newest(landmarks.commit.into_iter().chain(newest_commit))
+                }
+                Ok(false) => return self.leave_store(),
+                // Requests meet the same error, and report it.
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn newest_commit(&self) -> Option<Commit> {
+        let namespaces = self.catalog.open_namespaces();
+        let commits = namespaces.iter().filter_map(|open| Commit::last_of(open));
+        Commit::newest(commits)
+    }
+
+    fn leave_store(&self) {
+        tracing::error!(
+            "bucket's contents were replaced, or have lost commits: serving nothing until a restart"
+        );
+        let is_replaced = &self.shared.store_health.is_replaced;
+        is_replaced.store(true, Ordering::Relaxed);
+        self.shared.shutdown.trigger();
+        // An eventual read of an open namespace needs no store.
+        for namespace in self.catalog.open_namespaces() {
+            self.catalog.forget(&namespace);
+        }
+    }
+}

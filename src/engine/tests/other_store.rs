@@ -1,0 +1,97 @@
+//! A node stops once its bucket has other contents, and only then.
+
+use super::tools::{copied, write};
+use super::*;
+use crate::format::record::{self, StoreRecord};
+use crate::runtime::clock::sleep_ms;
+use crate::runtime::tasks::Tasks;
+use crate::types::NamespaceId;
+
+const INTERVAL_MS: u64 = 10_000;
+
+async fn put_store_record(bucket: &Arc<dyn Bucket>, id: u128) {
+    let bytes = record::encode(&StoreRecord {
+        store: NamespaceId(uuid::Uuid::from_u128(id)),
+        conformance: 1,
+    });
+    bucket.put(path::STORE, bytes.into()).await.expect("a put");
+}
+
+/// Starts an engine on a new store, with its watch.
+async fn watching(bucket: &Arc<dyn Bucket>) -> (Engine, Tasks) {
+    put_store_record(bucket, 1).await;
+    let mut options = EngineOptions::default();
+    options.gc.enabled = false;
+    let engine = engine_with(Arc::clone(bucket), 1, options);
+    let jobs = engine.jobs().clone();
+    let tasks = Tasks::default();
+    tasks.spawn(async move { jobs.watch_store(INTERVAL_MS).await });
+    (engine, tasks)
+}
+
+async fn delete_all_but(bucket: &Arc<dyn Bucket>, copy: &Arc<dyn Bucket>) {
+    for object in bucket.list("", None, None).await.expect("a listing") {
+        if copy.get(&object.key).await.expect("a read").is_missing() {
+            bucket.delete(&object.key).await.expect("a delete");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_serves_nothing_after_its_bucket_was_replaced() {
+    for contents in ["another store", "nothing", "an earlier copy"] {
+        let bucket = memory();
+        let (engine, _watch) = watching(&bucket).await;
+        write(&engine, upsert([(1, 10)])).await;
+        let copy = copied(&bucket).await;
+        write(&engine, upsert([(2, 20)])).await;
+        sleep_ms(2 * INTERVAL_MS).await;
+        assert!(engine.ready(), "{contents}");
+        match contents {
+            "another store" => put_store_record(&bucket, 2).await,
+            "nothing" => delete_all_but(&bucket, &memory()).await,
+            _ => delete_all_but(&bucket, &copy).await,
+        }
+        // A commit into the new contents must not hide the change.
+        let _ = engine.write(&name(), upsert([(3, 30)]), None).await;
+        let _ = engine.flush(&name()).await;
+        sleep_ms(2 * INTERVAL_MS).await;
+        assert!(!engine.ready(), "{contents}");
+        assert!(!engine.health().await.store_ok, "{contents}");
+        let eventual = Query {
+            consistency: Consistency::Eventual {
+                max_staleness_seconds: 600,
+            },
+            ..all()
+        };
+        for outcome in [
+            engine.query_one(&name(), eventual).await.map(drop),
+            engine
+                .write(&name(), upsert([(4, 40)]), None)
+                .await
+                .map(drop),
+        ] {
+            let error = outcome.expect_err(contents);
+            assert!(error.chain().contains("restart it"), "{contents}: {error}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_is_silent_while_nothing_is_open_and_takes_no_reaping_for_a_replacement() {
+    let counting = Arc::new(CountingLayer::new(memory()));
+    let bucket = Arc::clone(&counting) as Arc<dyn Bucket>;
+    let (engine, _watch) = watching(&bucket).await;
+    sleep_ms(2 * INTERVAL_MS).await;
+    let before = counting.snapshot();
+    sleep_ms(10 * INTERVAL_MS).await;
+    assert_eq!(counting.snapshot() - before, StoreCounts::default());
+    write(&engine, upsert([(1, 10)])).await;
+    sleep_ms(2 * INTERVAL_MS).await;
+    engine.purge(&name()).await.expect("purged");
+    let report = engine.admin().reap(false).await.expect("a pass");
+    assert_eq!(report.namespaces, 1);
+    engine.create(&name()).await.expect("created");
+    sleep_ms(2 * INTERVAL_MS).await;
+    assert!(engine.ready());
+}
