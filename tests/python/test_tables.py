@@ -106,6 +106,18 @@ def test_matrix_is_read_whatever_its_layout(db, kind):
     assert ns.query_many(matrix[:5], limit=1).to_numpy()[0].tolist() == [[0], [1], [2], [3], [4]]
 
 
+def test_second_matrix_does_not_replace_the_first(ns):
+    first, second = np.array_split(VECTORS, 2)
+    for _ in range(2):
+        ns.load(first)
+    with pytest.raises(elacsym.BadRequestError, match="row_offset"):
+        ns.load(second)
+    ns.load(second, row_offset=len(first))
+    table = ns.query(**EVERYTHING).to_arrow()
+    assert table["id"].to_pylist() == list(range(300))
+    assert np.array_equal(table["vector"].to_pylist(), VECTORS)
+
+
 def test_many_queries_equal_single_ones(ns):
     ns.load({"id": np.arange(300), "vector": VECTORS, "shelf": np.arange(300) % 3}, distance_metric="euclidean_squared")
     options = {"limit": 5, "filters": ("shelf", "Eq", 1)}

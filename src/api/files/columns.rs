@@ -16,6 +16,9 @@ use crate::format::segment::restore_unsigned;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use crate::types::{AttributeType, IdKind, ScalarType};
 
+/// The entry of a schema's metadata by which the Python package marks a matrix. Its rows count from 0, like other bare vectors.
+const BARE_VECTORS_KEY: &str = "elacsym:bare_vectors";
+
 /// Converter from record batches to documents.
 #[derive(Debug)]
 pub struct Columns {
@@ -101,13 +104,14 @@ impl Columns {
         let ids = self
             .names
             .find_id_column(&names, self.numbers_rows, "the file")?;
+        let has_bare_vectors = fields.metadata().contains_key(BARE_VECTORS_KEY);
         let first_row_number = self.rows + 1;
         let row_numbers = (first_row_number..).take(batch.num_rows());
         let mut piece = Piece {
             documents: row_numbers
                 .clone()
                 .map(|row_number| Document {
-                    id: RawValue::Uint(self.row_offset + row_number),
+                    id: RawValue::Uint(self.row_offset + row_number - u64::from(has_bare_vectors)),
                     attributes: Vec::with_capacity(names.len()),
                 })
                 .collect(),

@@ -1,4 +1,5 @@
-//! The ids that `number_rows` makes up. Every load counts from 1 unless it is given an offset, so they may belong to other documents.
+//! The ids that are made up for bare vectors and by `number_rows`. Every load counts anew unless it is given an offset, so they may
+//! belong to other documents.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ pub(crate) struct RowNumbers {
     /// A bit for each row.
     assigned_bits: Vec<u64>,
     /// The greatest numeric id that the file itself has had.
-    max_explicit_id: u64,
+    max_explicit_id: Option<u64>,
 }
 
 /// The number of a row that had no id. Readers mark it by its type: they give an id of this size as `Int`.
@@ -40,7 +41,7 @@ impl RowNumbers {
     /// Whether an earlier piece may have had one of this piece's numbers as an id.
     pub(crate) fn may_collide(&self, piece: &Piece) -> bool {
         let first_row_number = piece.documents.iter().find_map(row_number);
-        first_row_number.is_some_and(|first_row_number| first_row_number <= self.max_explicit_id)
+        first_row_number.is_some_and(|number| Some(number) <= self.max_explicit_id)
     }
 
     /// Notes the numbers of a piece. Errors: `InvalidRequest` if one of its ids is the number of a row.
@@ -58,7 +59,7 @@ impl RowNumbers {
             else {
                 continue;
             };
-            self.max_explicit_id = self.max_explicit_id.max(id);
+            self.max_explicit_id = self.max_explicit_id.max(Some(id));
             let row = id.saturating_sub(self.row_offset);
             let bitmap_word = self.assigned_bits.get((row / 64) as usize);
             if bitmap_word.is_some_and(|bits| bits >> (row % 64) & 1 == 1) {

@@ -156,7 +156,7 @@ impl Vectors {
                 integers: false,
             };
             piece.documents.push(Document {
-                id: RawValue::Int(i64::try_from(self.row_offset + self.rows).unwrap_or(i64::MAX)),
+                id: RawValue::Uint(self.row_offset + self.rows),
                 attributes: vec![(Arc::clone(&name), vector)],
             });
             self.rows += 1;
@@ -344,11 +344,11 @@ mod tests {
             .chunks(8)
             .flat_map(|row| [&2_u32.to_le_bytes()[..], row].concat())
             .collect();
-        let expected_vectors: Vec<_> = (0..2_i64)
+        let expected_vectors: Vec<_> = (0..2_u64)
             .map(|id| {
                 let values = rows[id as usize].map(f64::from).to_vec();
                 let integers = false;
-                (RawValue::Int(id), RawValue::Numbers { values, integers })
+                (RawValue::Uint(id), RawValue::Numbers { values, integers })
             })
             .collect();
         for bytes in [

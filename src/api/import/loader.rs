@@ -70,6 +70,7 @@ pub(crate) async fn load(
         schema,
         start_seq: seq,
         key: upload.idempotency_key,
+        numbers_rows: options.numbers_rows || source.has_bare_vectors(),
         numbers: RowNumbers::new(options.row_offset),
         n_pieces: 0,
         n_accepted_rows: 0,
@@ -115,6 +116,8 @@ struct Loader<'a> {
     schema: NamespaceSchema,
     start_seq: WalSeq,
     key: Option<Vec<u8>>,
+    /// Whether rows may get their numbers as ids.
+    numbers_rows: bool,
     numbers: RowNumbers,
     batch_sizer: BatchSizer,
     n_pieces: u64,
@@ -186,7 +189,7 @@ impl Loader<'_> {
         for failure in std::mem::take(&mut piece.failures) {
             self.reject_row(failure)?;
         }
-        if self.options.numbers_rows {
+        if self.numbers_rows {
             self.check_row_numbers(&piece, digest).await?;
         }
         self.report.rows_replaced += piece.drop_replaced();
@@ -267,7 +270,7 @@ impl Loader<'_> {
     /// The idempotency key for the rows at these places of the current piece.
     fn batch_key(&self, load_key: &[u8], places: &[u64], digest: u128) -> u128 {
         let key = short_digest(&key_material(load_key, self.n_pieces, places));
-        if !self.options.numbers_rows {
+        if !self.numbers_rows {
             return key;
         }
         // The batches of a piece share the upper half, by which `check_row_numbers` knows them.

@@ -60,8 +60,9 @@ pub(super) async fn check_collisions(target: &dyn Target, piece: &Piece) -> Resu
             return Err(collision_error(
                 line,
                 format!(
-                    "the row's number, {id}, is the id of another document (`number_rows`): give the rows ids, or load them \
-                     into an empty namespace"
+                    "the row's number, {id}, is the id of another document, since each load counts bare vectors and rows without \
+                     ids (`number_rows`) anew: give the rows ids, load them into an empty namespace, or continue the count, with \
+                     `row_offset` or by naming all files in one `elacsym import`"
                 ),
             ));
         }

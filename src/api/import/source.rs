@@ -155,6 +155,11 @@ impl Source {
         })
     }
 
+    /// Whether the file has only vectors, whose ids are their numbers.
+    pub(super) fn has_bare_vectors(&self) -> bool {
+        matches!(self.reader, Reader::Vectors(_))
+    }
+
     pub(super) fn push(&mut self, bytes: Bytes) {
         self.frames.push_back(bytes);
     }

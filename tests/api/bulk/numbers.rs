@@ -1,4 +1,4 @@
-//! `number_rows` never replaces another document, and a load that uses it can still be repeated.
+//! Numbered rows and bare vectors never replace another document, and their load can still be repeated.
 
 use serde_json::{Value, json};
 
@@ -135,6 +135,33 @@ async fn arrow_load_with_row_number_ids_cannot_overwrite_a_changed_document() {
         (400, &json!("4")),
         "{answer}"
     );
+}
+
+#[tokio::test]
+async fn bare_vectors_can_be_repeated_or_continued_but_cannot_overwrite_another_file() {
+    let fvecs = |last: f32| [2_u32.to_le_bytes(), 1_f32.to_le_bytes(), last.to_le_bytes()].concat();
+    let npy = seeds::npy().swap_remove(0);
+    for (format, first, n_first) in [("fvecs", fvecs(0.5), 1_usize), ("npy", npy, 2)] {
+        let app = app(&[]).await;
+        for _ in 0..2 {
+            let parameters = format!("?format={format}");
+            let (status, answer) = load(&app, &parameters, &[], first.clone()).await;
+            assert_eq!(status, 200, "{answer}");
+        }
+        let before = rows(&app).await;
+        for parameters in ["?format=fvecs", "?format=fvecs&on_error=skip"] {
+            let (status, answer) = load(&app, parameters, &[], fvecs(2.0)).await;
+            assert_eq!(status, 400, "{answer}");
+            assert!(answer.to_string().contains("`row_offset`"), "{answer}");
+        }
+        assert_eq!(rows(&app).await, before);
+        let parameters = format!("?format=fvecs&row_offset={n_first}");
+        let (status, answer) = load(&app, &parameters, &[], fvecs(2.0)).await;
+        assert_eq!(status, 200, "{answer}");
+        let after = rows(&app).await;
+        assert_eq!(after[0], before[0]);
+        assert_eq!(after[n_first], json!({"id": n_first, "vector": [1.0, 2.0]}));
+    }
 }
 
 #[tokio::test]

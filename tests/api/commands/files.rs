@@ -437,6 +437,9 @@ fn several_files_are_one_load() {
         assert_eq!(column(&rows, "y"), json!([1, 1, 1, 2]));
         assert_eq!(rows[0]["on"], "2024-01-02T00:00:00.000000000Z");
     }
+    done(dir, &["import", "-n", "vectors", "v/a.fvecs"]);
+    let alone = run(dir, &["import", "-n", "vectors", "v/b.fvecs"]);
+    assert!(String::from_utf8_lossy(&alone.stderr).contains("is the id of another document"));
     done(dir, &["import", "-n", "vectors", "v"]);
     assert_eq!(
         column(&rows_of(dir, &["vectors"]), "id"),

@@ -45,7 +45,7 @@ pub(super) fn json() -> Vec<Vec<u8>> {
     ])
 }
 
-pub(super) fn npy() -> Vec<Vec<u8>> {
+pub(crate) fn npy() -> Vec<Vec<u8>> {
     let file = |version: u8, kind: &str, numbers: &[u8]| {
         let header = format!("{{'descr': '{kind}', 'fortran_order': False, 'shape': (2, 2), }}\n");
         let length = (header.len() as u32).to_le_bytes();

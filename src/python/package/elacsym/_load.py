@@ -27,6 +27,7 @@ class File:
     compression: str | None = None
     types: Mapping[str, str] = field(default_factory=dict)
     """The types of attributes that the format does not show."""
+    numbers_rows: bool = False
 
 
 ROWS_PER_FRAME = 256
@@ -85,13 +86,6 @@ def row_frames(rows: Iterator[object], declarations: Declarations) -> Iterator[t
         yield dict(types), "".join(lines).encode(), len(chunk)
 
 
-def chunk_batches(chunks: Iterable[object], declarations: Declarations, first_id: int) -> Iterator[Any]:
-    for chunk in chunks:
-        for batch in _tables.batches(chunk, declarations, first_id):
-            first_id += len(batch)
-            yield batch
-
-
 def unknown_format(path: str) -> BadRequestError:
     message = (
         f"{path}: expected a table in NDJSON, JSON, CSV, TSV, Parquet, Arrow or NumPy, or a `format` that names one. "
@@ -122,9 +116,10 @@ def files(data: Any, options: Mapping[str, Any]) -> Iterator[File]:
     items = itertools.chain(head, items)
     if is_whole or any(_tables.is_table(item) or _tables.is_matrix(item) for item in head):
         # A stream has one schema, but the chunks of a file may differ, as in a column that is empty at first.
-        batches = chunk_batches(items, declarations, options.get("row_offset") or 0)
-        for _, run in itertools.groupby(batches, key=lambda batch: batch.schema):
-            yield File("arrow", _tables.frames(run))
+        batches = (batch for item in items for batch in _tables.batches(item, declarations))
+        runs = itertools.groupby(batches, key=lambda batch: (batch.schema, _tables.has_bare_vectors(batch)))
+        for (_, has_bare_vectors), run in runs:
+            yield File("arrow", _tables.frames(run), numbers_rows=has_bare_vectors)
     elif not head:
         yield File("ndjson", ())
     else:
@@ -181,6 +176,7 @@ def load(
             n_earlier_rows = n_rows
             file_options = {
                 "format": options.get("format") or file.format,
+                "number_rows": file.numbers_rows or options.get("number_rows"),
                 "row_offset": (options.get("row_offset") or 0) + n_earlier_rows,
                 "schema": with_types(native, namespace, options.get("schema"), file.types),
                 # The attributes that an earlier upload of this load has made are as new as this one's.

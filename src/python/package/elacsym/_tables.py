@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 # The size at which a batch is cut. A load holds a few at a time.
 FRAME_BYTES = 4 << 20
+# The entry of a schema's metadata that makes the importer number the rows from 0.
+BARE_VECTORS_KEY = b"elacsym:bare_vectors"
 
 
 def is_table(data: object) -> bool:
@@ -31,18 +33,22 @@ def is_matrix(data: object) -> bool:
     return is_instance(data, "numpy", "ndarray") or is_tensor(data)
 
 
-def batches(data: Any, declarations: Declarations, first_id: int = 0) -> Iterator[pyarrow.RecordBatch]:
-    """Reads a table, a dict of columns, or a matrix of vectors whose ids count from `first_id`."""
+def has_bare_vectors(batch: pyarrow.RecordBatch) -> bool:
+    """Whether a batch is a part of a matrix."""
+    return BARE_VECTORS_KEY in (batch.schema.metadata or {})
+
+
+def batches(data: Any, declarations: Declarations) -> Iterator[pyarrow.RecordBatch]:
+    """Reads a table, a dict of columns, or a matrix of vectors."""
     import pyarrow
 
     if is_matrix(data):
         data = to_numpy(data) if is_tensor(data) else data
         if data.ndim != 2:
             raise TypeError(f"expected a matrix with one vector in each row, found an array of shape {data.shape}")
-        import numpy
-
-        data = {"id": numpy.arange(first_id, first_id + len(data), dtype="uint64"), "vector": data}
-    if isinstance(data, Mapping):
+        for batch in batches({"vector": data}, declarations):
+            yield batch.replace_schema_metadata({BARE_VECTORS_KEY: b"true"})
+    elif isinstance(data, Mapping):
         yield from column_batches(data, declarations.for_columns(data))
     elif is_instance(data, "pandas", "DataFrame"):
         columns = frame_columns(data)
