@@ -10,9 +10,6 @@ use crate::files::{Names, Piece, excerpt};
 use crate::runtime::Meter;
 use crate::wire::write::bulk::{IdSource, parse_texts};
 
-/// A name that no attribute can have, under which no row has an id.
-const NO_FIELD: &str = "\0";
-
 /// Reader of JSON text.
 pub(super) struct JsonReader {
     lists_at_path: Option<ListsAtPath>,
@@ -82,12 +79,12 @@ impl JsonReader {
             && let Some(document) = first_document
         {
             let (mut source, has_id) = self.find_id(document);
-            let (IdSource::Field(name) | IdSource::Path(name)) = &source;
-            if !self
-                .names
-                .may_hold_ids(name, self.next_row_number.is_some())?
+            if let IdSource::Field(name) | IdSource::Path(name) = &source
+                && !self
+                    .names
+                    .may_hold_ids(name, self.next_row_number.is_some())?
             {
-                source = IdSource::Field(NO_FIELD.to_owned());
+                source = IdSource::RowNumber;
             }
             if texts.places.len() == 1 && !has_id {
                 note = self.check_wrapper(document)?;

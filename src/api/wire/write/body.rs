@@ -111,7 +111,7 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
     let rows = |names| Rows {
         scope: &scope,
         names,
-        id: "id",
+        id: Some("id"),
         first_row_number: None,
     };
     let reader = Body {

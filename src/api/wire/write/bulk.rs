@@ -24,6 +24,8 @@ pub(crate) enum IdSource {
     Field(String),
     /// A value inside objects, by their keys joined with dots. It may be tagged with its type, as in `{"$oid": ".."}`.
     Path(String),
+    /// The position of the document in its file, whatever fields it has.
+    RowNumber,
 }
 
 /// Whether the error is due to memory rather than the document's content.
@@ -43,9 +45,10 @@ pub(crate) fn parse_texts(
     meter: &Meter,
 ) -> Result<Piece> {
     let (id, first_row_number) = match id_source {
-        IdSource::Field(name) => (name.as_str(), first_row_number),
-        // No field has this name, so the documents get a number until their ids are taken out.
-        IdSource::Path(_) => ("", Some(0)),
+        IdSource::Field(name) => (Some(name.as_str()), first_row_number),
+        // The documents get a number until their ids are taken out.
+        IdSource::Path(_) => (None, Some(0)),
+        IdSource::RowNumber => (None, first_row_number),
     };
     let mut piece = Piece::default();
     match parse_list(&texts.list, id, first_row_number, meter) {
@@ -149,7 +152,7 @@ fn without_type_tag(value: RawValue) -> RawValue {
 
 fn parse_list(
     list: &[u8],
-    id: &str,
+    id: Option<&str>,
     first_row_number: Option<u64>,
     meter: &Meter,
 ) -> Result<Vec<Document>> {
@@ -165,7 +168,7 @@ fn parse_list(
 
 fn parse_document(
     text: &[u8],
-    id: &str,
+    id: Option<&str>,
     first_row_number: Option<u64>,
     meter: &Meter,
 ) -> Result<Document> {

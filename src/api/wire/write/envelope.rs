@@ -18,11 +18,11 @@ use crate::wire::json::value::Names;
 /// Parses a body of attributes, among which `id` is optional. Errors: as `json::parse`.
 pub(crate) fn parse_attributes(body: &[u8], meter: &Meter) -> Result<RawAttributes> {
     let (scope, names) = (Scope::new(meter), Names::default());
-    // No attribute has an empty name, so `id` is read like any other.
+    // `id` is read like any other attribute.
     let rows = Rows {
         scope: &scope,
         names: &names,
-        id: "",
+        id: None,
         first_row_number: Some(0),
     };
     Ok(json::parse(body, &scope, Row { rows, row_idx: 0 })?.attributes)
@@ -38,7 +38,7 @@ pub(crate) fn parse_list(
     let rows = Rows {
         scope: &scope,
         names: &names,
-        id: "id",
+        id: Some("id"),
         first_row_number: None,
     };
     let (documents, options) = json::parse(body, &scope, Envelope { rows, list })?;

@@ -26,8 +26,8 @@ type ParseResult<T, E> = std::result::Result<T, E>;
 pub(crate) struct Rows<'a> {
     pub(crate) scope: &'a Scope<'a>,
     pub(crate) names: &'a Names,
-    /// Name of the id field.
-    pub(crate) id: &'a str,
+    /// Name of the id field; `None` if all rows are numbered.
+    pub(crate) id: Option<&'a str>,
     /// The number of the first row, if rows without an id get their number as one.
     pub(crate) first_row_number: Option<u64>,
 }
@@ -111,7 +111,7 @@ impl<'de> Visitor<'de> for Row<'_> {
             row_idx: self.row_idx,
         })? {
             let step = Step::Field(Name::clone(&name));
-            let is_id = &*name == self.rows.id;
+            let is_id = Some(&*name) == self.rows.id;
             let value = scope.within(step, || {
                 if is_id {
                     map.next_value_seed(Id(scope))
@@ -126,7 +126,7 @@ impl<'de> Visitor<'de> for Row<'_> {
             }
         }
         let missing_id_error = || {
-            let name = self.rows.id;
+            let name = self.rows.id.unwrap_or("id");
             Error::invalid(format!(
                 "missing `{name}`: expected an unsigned integer or a string"
             ))
