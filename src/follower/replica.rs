@@ -155,7 +155,8 @@ impl Replica {
         limit: usize,
         attributes: &[&str],
     ) -> Result<Vec<Value>> {
-        let query = json!({"rank_by": ["id", "asc"], "filters": filter, "limit": limit, "include_attributes": attributes, "vector_encoding": "base64"});
+        // Vectors come as numbers, which can be written back whatever their stored type.
+        let query = json!({"rank_by": ["id", "asc"], "filters": filter, "limit": limit, "include_attributes": attributes});
         self.namespace.query(&query).await?.take_rows()
     }
 

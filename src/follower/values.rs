@@ -3,8 +3,8 @@
 use serde_json::{Map, Value, json};
 
 use super::postgres::Column;
-use crate::types::limits;
-use elacsym_core::rows::json;
+use crate::types::{VectorElement, limits};
+use elacsym_core::rows::{json, vectors};
 
 /// The digits of a `numeric` that always fit an `int`.
 const INTEGER_DIGITS_MAX: i32 = 18;
@@ -142,21 +142,38 @@ fn vector(text: &str) -> Option<String> {
     Some(base64(&bytes))
 }
 
-/// Whether a vector in base64 holds these numbers, as closely as its elements can.
-fn is_same_vector(numbers: &[Value], vector: &str, is_half: bool) -> bool {
-    let bytes = base64_simd::STANDARD
-        .decode_to_vec(vector)
-        .unwrap_or_default();
-    let (elements, _) = bytes.as_chunks();
-    let is_close = |(number, element): (&Value, &[u8; 4])| {
-        let expected = number.as_f64().unwrap_or(f64::NAN) as f32;
+/// The numbers of a list, or of a vector as [`vector`] encodes it.
+fn vector_numbers(value: &Value) -> Vec<f32> {
+    let mut numbers = Vec::new();
+    match value {
+        Value::Array(items) => {
+            numbers.extend(
+                items
+                    .iter()
+                    .map(|item| item.as_f64().unwrap_or(f64::NAN) as f32),
+            );
+        }
+        Value::String(text) => {
+            let bytes = base64_simd::STANDARD
+                .decode_to_vec(text)
+                .unwrap_or_default();
+            vectors::decode(VectorElement::F32, &bytes, &mut numbers);
+        }
+        _ => {}
+    }
+    numbers
+}
+
+/// Whether a stored vector holds these numbers, as closely as its elements can.
+fn is_same_vector(numbers: &[f32], elements: &[f32], is_half: bool) -> bool {
+    let is_close = |(expected, element): (&f32, &f32)| {
         // Half of the distance between two numbers of 16 bits, of normal ones and of subnormal ones.
         let rounding = if is_half {
             (expected.abs() / 2_048.0).max(2_f32.powi(-25))
         } else {
             0.0
         };
-        (expected - f32::from_le_bytes(*element)).abs() <= rounding
+        (expected - element).abs() <= rounding
     };
     elements.len() == numbers.len() && numbers.iter().zip(elements).all(is_close)
 }
@@ -324,12 +341,11 @@ impl Kind {
 
     /// Like [`is_same`](Self::is_same), for an attribute of this type. A list of numbers may have been converted to a vector by hand.
     pub(super) fn is_stored_as(self, stored_type: &str, expected: &Value, found: &Value) -> bool {
-        match (expected, found) {
-            (Value::Array(numbers), Value::String(vector)) if stored_type.starts_with('[') => {
-                is_same_vector(numbers, vector, stored_type.ends_with("f16"))
-            }
-            _ => self.is_same(expected, found),
+        if stored_type.starts_with('[') && !stored_type.starts_with("[]") {
+            let is_half = stored_type.ends_with("f16");
+            return is_same_vector(&vector_numbers(expected), &vector_numbers(found), is_half);
         }
+        self.is_same(expected, found)
     }
 
     /// Whether a query has returned the value that was converted. It may spell numbers and times otherwise.
@@ -375,6 +391,28 @@ impl Kind {
 mod tests {
     use super::Element::*;
     use super::Kind::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn vector_is_compared_with_the_numbers_that_a_query_returns() {
+        for (stored_type, is_half) in [("[2]f32", false), ("[2]f16", true)] {
+            let kind = Vector { dims: 2, is_half };
+            let text = kind.convert("[0.099975586,-2]").expect("a vector");
+            let expected: Value = text.expect("a value").parse().expect("JSON");
+            for (found, is_same) in [
+                (json!([0.099_975_586, -2.0]), true),
+                (json!([0.100_036_62, -2.0]), false),
+                (json!([0.099_975_586]), false),
+                (Value::Null, false),
+            ] {
+                assert_eq!(
+                    kind.is_stored_as(stored_type, &expected, &found),
+                    is_same,
+                    "{found}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn texts_of_postgres_become_json() {

@@ -125,3 +125,43 @@ async fn first_write_may_give_the_namespace_one_metric_and_a_vector_another() {
             .await;
     }
 }
+
+#[tokio::test]
+async fn base64_has_the_stored_type_and_is_never_read_back_as_another() {
+    let mut rig = Rig::new();
+    let write = |half_type: &str, half: [f64; 4]| {
+        let declare = |kind: &str| json!({"type": kind, "ann": true});
+        json!({
+            "distance_metric": "euclidean_squared",
+            "schema": {"full": declare("[1]f32"), "half": declare(half_type), "byte": declare("[4]i8")},
+            "upsert_rows": [{"id": 1, "full": [1], "half": half, "byte": [1, -2, 3, 4]}],
+        })
+    };
+    rig.write(write("[4]f16", [1.0, 2.0, 3.0, 4.0])).await;
+    let query = json!({"rank_by": ["id", "asc"], "limit": 9, "include_attributes": true, "vector_encoding": "base64"});
+    let row = json!({"id": 1, "full": "AACAPw==", "half": "ADwAQABCAEQ=", "byte": "Af4DBA=="});
+    rig.in_every_place(async |rig| {
+        assert_eq!(rig.query(query.clone()).await["rows"], json!([row]));
+    })
+    .await;
+    for name in ["half", "byte"] {
+        let mut written = json!({"id": 1, "full": [1], "half": [1, 2, 3, 4], "byte": [1, 2, 3, 4]});
+        written[name] = row[name].clone();
+        let body = json!({"upsert_rows": [written]});
+        rig.refused("POST", WRITE, body, 400, &format!("`{name}`"))
+            .await;
+    }
+    // Only f32 holds the numbers of both namespaces.
+    rig.write_to("other", write("[4]f32", [0.1; 4])).await;
+    let mut union = query;
+    union["namespaces"] = json!(["other"]);
+    let found = rig.query(union).await;
+    let rows = found["rows"].as_array().expect("rows");
+    let mut halves = Vec::from_iter(rows.iter().filter_map(|row| row["half"].as_str()));
+    halves.sort_unstable();
+    assert_eq!(
+        halves,
+        ["AACAPwAAAEAAAEBAAACAQA==", "zczMPc3MzD3NzMw9zczMPQ=="]
+    );
+    assert_eq!(rows[1]["byte"], row["byte"]);
+}

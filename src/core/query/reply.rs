@@ -1,5 +1,6 @@
 //! Query results: typed rows, coverage and cost.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::cursor::Cursor;
@@ -8,7 +9,9 @@ use super::search::Interpretation;
 use crate::text::Fragment;
 use crate::types::embedding::EmbeddingUsage;
 use crate::types::nesting::Containers;
-use crate::types::{DistanceMetric, DocId, Timestamp, Value, WalSeq};
+use crate::types::{
+    AttributeType, DistanceMetric, DocId, NamespaceSchema, Timestamp, Value, VectorElement, WalSeq,
+};
 use crate::vector::ivf::SearchWork;
 
 /// A row's distance or score.
@@ -349,6 +352,31 @@ impl SearchReport {
     }
 }
 
+/// The element types in which the vectors of a response are stored, by attribute.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct VectorElements(BTreeMap<String, VectorElement>);
+
+impl VectorElements {
+    /// Collects those of the namespaces of a query. Where they differ, the type is `f32`, which holds the numbers of all.
+    pub fn of<'a>(schemas: impl IntoIterator<Item = &'a NamespaceSchema>) -> Self {
+        let mut elements = BTreeMap::new();
+        for (name, attribute) in schemas.into_iter().flat_map(|schema| &schema.attributes) {
+            if let AttributeType::Vector { element, .. } = attribute.kind {
+                let common_element = elements.entry(name.clone()).or_insert(element);
+                if *common_element != element {
+                    *common_element = VectorElement::F32;
+                }
+            }
+        }
+        Self(elements)
+    }
+
+    /// The element type of an attribute; `f32` for any but a single vector.
+    pub fn get(&self, attribute: &str) -> VectorElement {
+        self.0.get(attribute).copied().unwrap_or(VectorElement::F32)
+    }
+}
+
 /// The results of all subqueries of a request, read from one state.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct QueryResponse {
@@ -364,6 +392,8 @@ pub struct QueryResponse {
     pub next: Option<Cursor>,
     /// The paths of the attributes that belong to objects.
     pub nesting: Containers,
+    /// The element types of the vector attributes.
+    pub vector_elements: VectorElements,
     /// The namespace's distance metric.
     pub metric: Option<DistanceMetric>,
     /// The `since` that resumes after these changes; `None` without `since`, or if more pages follow.
@@ -380,12 +410,9 @@ impl QueryResponse {
     pub fn memory_bytes(&self) -> u64 {
         let results = self.found.iter().map(SubqueryResult::memory_bytes);
         let reports = self.reports.iter().map(SearchReport::memory_bytes);
-        let nesting = self
-            .nesting
-            .0
-            .keys()
-            .map(|path| size_of::<(String, usize)>() + path.len());
-        (size_of::<Self>() + results.chain(reports).chain(nesting).sum::<usize>()) as u64
+        let paths = self.nesting.0.keys().chain(self.vector_elements.0.keys());
+        let paths = paths.map(|path| size_of::<(String, usize)>() + path.len());
+        (size_of::<Self>() + results.chain(reports).chain(paths).sum::<usize>()) as u64
     }
 }
 

@@ -26,6 +26,21 @@ pub fn holds(element: VectorElement, number: f32) -> bool {
     }
 }
 
+/// Encodes numbers that the element type [`holds`] as little-endian elements.
+pub fn encode(element: VectorElement, numbers: &[f32]) -> Vec<u8> {
+    let numbers = numbers.iter().copied();
+    match element {
+        VectorElement::F32 => numbers.flat_map(f32::to_le_bytes).collect(),
+        VectorElement::F16 => numbers
+            .map(f16::from_f32)
+            .flat_map(f16::to_le_bytes)
+            .collect(),
+        VectorElement::I8 => numbers
+            .map(|number| (number as i8).cast_unsigned())
+            .collect(),
+    }
+}
+
 /// Decodes little-endian elements and appends them to `out`; ignores a trailing partial element.
 pub fn decode(element: VectorElement, bytes: &[u8], out: &mut Vec<f32>) {
     match element {

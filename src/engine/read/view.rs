@@ -16,7 +16,7 @@ use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, Period, ReportDue, View, degraded, not_found};
 use crate::query::cursor::Cursor;
 use crate::query::embed::reads_incomplete_vectors;
-use crate::query::reply::{Coverage, QueryResponse, SearchReport, SubqueryResult};
+use crate::query::reply::{Coverage, QueryResponse, SearchReport, SubqueryResult, VectorElements};
 use crate::query::request::{QueryRequest, Subquery};
 use crate::telemetry::Span;
 use crate::types::NamespaceSchema;
@@ -166,6 +166,7 @@ pub(super) async fn respond(
         reports,
         coverage,
         nesting: source.schema.nesting.clone(),
+        vector_elements: VectorElements::of(source.members().map(|member| &*member.schema)),
         metric: source.schema.metric,
         ..QueryResponse::default()
     };

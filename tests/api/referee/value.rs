@@ -79,6 +79,25 @@ impl Width {
             }
         }
     }
+
+    /// The little-endian bytes of a stored component.
+    fn bytes(self, number: f32) -> Vec<u8> {
+        match self {
+            Self::F32 => number.to_le_bytes().to_vec(),
+            Self::F16 => {
+                let sign = u16::from(number.is_sign_negative()) << 15;
+                let size = number.abs();
+                let bits = if size < 2_f32.powi(-14) {
+                    (size * 2_f32.powi(24)) as u16
+                } else {
+                    // The bias of the exponent shrinks from 127 to 15, and the fraction by 13 bits.
+                    ((size.to_bits() >> 13) - (112 << 10)) as u16
+                };
+                (sign | bits).to_le_bytes().to_vec()
+            }
+            Self::I8 => (number as i8).to_le_bytes().to_vec(),
+        }
+    }
 }
 
 /// Rounds to the nearest `f16`, ties to even; `None` on overflow.
@@ -323,8 +342,11 @@ pub(super) fn shown(kind: Kind, datum: &Datum, base64: bool) -> Value {
             let shown = weights.map(|(name, weight)| (name.clone(), json!(f64::from(*weight))));
             Value::Object(shown.collect())
         }
-        (_, Datum::Vector(numbers)) if base64 => {
-            let bytes: Vec<u8> = numbers.iter().copied().flat_map(f32::to_le_bytes).collect();
+        (Kind::Vector(_, width), Datum::Vector(numbers)) if base64 => {
+            let bytes: Vec<u8> = numbers
+                .iter()
+                .flat_map(|number| width.bytes(*number))
+                .collect();
             json!(text::to_base64(&bytes))
         }
         // The shortest round-trip decimal, parsed as JSON.

@@ -20,6 +20,7 @@ from suite import equal, main, raises
 
 ROWS = 400
 WIDTHS = {"vector": ("[24]f32", 24), "half": ("[40]f16", 40), "byte": ("[16]i8", 16)}
+STORED_TYPES = {"vector": "<f4", "half": "<f2", "byte": "i1"}
 BY_HAND = {"ELACSYM_FLUSH__AGE_MS": "3600000", "ELACSYM_FLUSH__BYTES": str(250 << 20)}
 
 
@@ -115,7 +116,8 @@ def f32_f16_and_i8_vectors_are_searched_and_returned(fixture: Fixture) -> None:
             even = [row for row in numpy.argsort(distances, kind="stable").tolist() if row % 2 == 0]
             equal([row.id for row in answer.rows], even[:5], f"{name} of the even")
             for row in answer.rows:
-                equal(row.to_dict()[name], packed(stored(fixture, name)[row.id]), "base64 of float32")
+                elements = stored(fixture, name)[row.id].astype(STORED_TYPES[name])
+                equal(row.to_dict()[name], base64.b64encode(elements.tobytes()).decode(), "base64 of the stored type")
 
     everywhere(fixture, "widths", check)
 

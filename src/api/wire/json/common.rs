@@ -162,7 +162,7 @@ pub enum VectorEncoding {
     /// JSON numbers, in the shortest form that round-trips as f32.
     #[default]
     Float,
-    /// Base64 of little-endian f32.
+    /// Base64 of little-endian elements of the stored type.
     Base64,
 }
 

@@ -49,7 +49,8 @@ pub struct ResponseFormat {
 impl ResponseFormat {
     pub fn row_format(self, response: &QueryResponse) -> RowFormat<'_> {
         RowFormat {
-            encoding: self.encoding,
+            base64_elements: (self.encoding == VectorEncoding::Base64)
+                .then_some(&response.vector_elements),
             nesting: (!self.is_flat).then_some(&response.nesting),
         }
     }

@@ -26,7 +26,7 @@ object! {
         pub(crate) since: Optional<'a, PointExpr>,
         /// More namespaces to query together with this one, as if it had their rows. Each row then has `$namespace` (extension).
         pub(crate) namespaces: Optional<'a, OtherNamespaces>,
-        /// The encoding of returned vectors. Defaults to `float`.
+        /// The encoding of returned vectors. With `base64`, their elements have the stored type. Defaults to `float`.
         pub(crate) vector_encoding: Optional<'a, Keyword<VectorEncoding>>,
         /// Whether to return nested attributes under their paths, such as `address.city`, instead of as objects.
         pub(crate) flatten: Optional<'a, bool>,

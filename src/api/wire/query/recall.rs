@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::query::reply::{QueryResponse, RecallReport, SubqueryResult};
 use crate::query::request::{QueryRequest, RankBy, Recall, Subquery};
 use crate::runtime::Meter;
-use crate::wire::json::common::{FilterExpr, VectorEncoding};
+use crate::wire::json::common::FilterExpr;
 use crate::wire::json::fields::{Object, Optional, object};
 use crate::wire::json::reader::{invalid, parse_object};
 
@@ -110,7 +110,7 @@ pub fn encode_recall(response: &QueryResponse) -> Result<Vec<u8>> {
 
 fn view(report: &RecallReport) -> RecallReply<'_> {
     let format = RowFormat {
-        encoding: VectorEncoding::Float,
+        base64_elements: None,
         nesting: None,
     };
     let ground_truth = report.truth.as_ref().map(|ground_truth| {

@@ -13,7 +13,7 @@ use crate::query::request::{Facet, SearchBox, SearchField};
 use crate::query::search::{Interpretation, semantic};
 use crate::types::limits::FACETS_MAX;
 use crate::types::limits::SEARCH_FIELD_WEIGHTS;
-use crate::wire::json::common::{BoolOr, VectorEncoding};
+use crate::wire::json::common::BoolOr;
 use crate::wire::json::fields::{FromJson, Object, as_object, object, required};
 use crate::wire::json::reader::{clip, invalid, unknown_variant, wrong_type};
 
@@ -300,10 +300,7 @@ impl<'a> From<&'a Interpretation> for InterpretationView<'a> {
 impl<'a> From<&'a FacetValues> for FacetView<'a> {
     fn from(facet: &'a FacetValues) -> Self {
         let values = facet.values.iter().map(|(value, count)| FacetCount {
-            value: ValueView {
-                value,
-                encoding: VectorEncoding::Float,
-            },
+            value: ValueView::new(value),
             count: *count,
         });
         Self {

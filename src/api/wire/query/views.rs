@@ -14,16 +14,17 @@ use serde_json::{Value as Json, json};
 use super::distance::DistView;
 use super::explanation::ExplanationView;
 use crate::error::Error;
-use crate::query::reply::{ComputedValue, Group, Row, Total};
+use crate::query::reply::{ComputedValue, Group, Row, Total, VectorElements};
+use crate::rows::vectors;
 use crate::text::Fragment;
 use crate::types::nesting::{Container, Containers, is_below};
-use crate::types::{DocId, Timestamp, Value};
-use crate::wire::json::common::VectorEncoding;
+use crate::types::{DocId, Timestamp, Value, VectorElement};
 
 /// The presentation of attributes.
 #[derive(Debug, Clone, Copy)]
 pub struct RowFormat<'a> {
-    pub encoding: VectorEncoding,
+    /// The element types in which vectors are encoded as base64; `None` returns them as numbers.
+    pub base64_elements: Option<&'a VectorElements>,
     /// The objects to rebuild; `None` returns attributes under their paths.
     pub nesting: Option<&'a Containers>,
 }
@@ -32,7 +33,7 @@ impl<'a> RowFormat<'a> {
     /// The default format: vectors as numbers, and objects as they were written.
     pub fn of(nesting: &'a Containers) -> Self {
         Self {
-            encoding: VectorEncoding::Float,
+            base64_elements: None,
             nesting: Some(nesting),
         }
     }
@@ -167,14 +168,31 @@ impl<'a> ObjectView<'a> {
         Some((key, objects.map_or(Field::Value(value), Field::Objects)))
     }
 
-    fn add_to<M: SerializeMap>(self, map: &mut M) -> Result<(), M::Error> {
-        let encoding = self.format.encoding;
-        self.fields().try_for_each(|(key, field)| match field {
-            Field::Value(value) => map.serialize_entry(key, &ValueView { value, encoding }),
-            Field::Object(object) => map.serialize_entry(key, &object),
-            Field::Objects(objects) => map.serialize_entry(key, &objects),
-            Field::Json(json) => map.serialize_entry(key, json),
-        })
+    fn add_to<M: SerializeMap>(mut self, map: &mut M) -> Result<(), M::Error> {
+        while let Some((name, _)) = self.attributes.first()
+            && let Some((key, field)) = self.take_field()
+        {
+            match field {
+                Field::Value(Value::Null) => {}
+                Field::Value(value) => {
+                    let base64_element = self
+                        .format
+                        .base64_elements
+                        .map(|elements| elements.get(name));
+                    map.serialize_entry(
+                        key,
+                        &ValueView {
+                            value,
+                            base64_element,
+                        },
+                    )?;
+                }
+                Field::Object(object) => map.serialize_entry(key, &object)?,
+                Field::Objects(objects) => map.serialize_entry(key, &objects)?,
+                Field::Json(json) => map.serialize_entry(key, json)?,
+            }
+        }
+        Ok(())
     }
 }
 
@@ -292,8 +310,7 @@ impl Serialize for GroupView<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
         for (name, value) in self.keys.iter().zip(&self.group.key) {
-            let encoding = VectorEncoding::Float;
-            map.serialize_entry(&**name, &ValueView { value, encoding })?;
+            map.serialize_entry(&**name, &ValueView::new(value))?;
         }
         for (label, total) in self.labels.iter().zip(&self.group.totals) {
             map.serialize_entry(&**label, &TotalView(*total))?;
@@ -322,8 +339,19 @@ impl Serialize for IdView<'_> {
 }
 
 pub(crate) struct ValueView<'a> {
-    pub(crate) value: &'a Value,
-    pub(crate) encoding: VectorEncoding,
+    value: &'a Value,
+    /// The element type in which a vector is encoded as base64; `None` gives numbers.
+    base64_element: Option<VectorElement>,
+}
+
+impl<'a> ValueView<'a> {
+    /// The view that shows vectors as numbers.
+    pub(crate) fn new(value: &'a Value) -> Self {
+        Self {
+            value,
+            base64_element: None,
+        }
+    }
 }
 
 impl Serialize for ValueView<'_> {
@@ -342,23 +370,22 @@ impl Serialize for ValueView<'_> {
                 serializer.collect_map(entries.iter().map(|(dim, weight)| (&**dim, weight)))
             }
             Value::Array(values) => {
-                let encoding = self.encoding;
-                serializer.collect_seq(values.iter().map(|value| ValueView { value, encoding }))
+                let base64_element = self.base64_element;
+                serializer.collect_seq(values.iter().map(|value| ValueView {
+                    value,
+                    base64_element,
+                }))
             }
-            Value::Vector(numbers) => match self.encoding {
-                VectorEncoding::Float => {
+            Value::Vector(numbers) => match self.base64_element {
+                None => {
                     let mut list = serializer.serialize_seq(Some(numbers.len()))?;
                     for number in numbers.iter() {
                         list.serialize_element(number)?;
                     }
                     list.end()
                 }
-                VectorEncoding::Base64 => {
-                    let bytes: Vec<u8> = numbers
-                        .iter()
-                        .flat_map(|number| number.to_le_bytes())
-                        .collect();
-                    serializer.serialize_str(&STANDARD.encode(bytes))
+                Some(element) => {
+                    serializer.serialize_str(&STANDARD.encode(vectors::encode(element, numbers)))
                 }
             },
         }
