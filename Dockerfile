@@ -8,7 +8,7 @@
 FROM rust:1.100-slim-trixie AS build
 WORKDIR /src
 COPY . .
-# Linked statically, so that the image needs no C library.
+# Linked statically, so that the image needs no C library. Run it only there: a host's modules for host names can crash it.
 RUN cargo rustc --release --locked -p elacsym --bin elacsym -- -C target-feature=+crt-static \
     && mkdir -p /out/data /out/cache /out/downloads \
     && cp target/release/elacsym /out/elacsym

@@ -22,8 +22,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          # The wheel is linked against an old glibc. The command takes the runner's: before 2.34, even a static
-          # executable loads shared libraries to resolve host names.
+          # The wheel and the command are linked dynamically against an old glibc.
           - { platform: linux-x86_64, runner: ubuntu-24.04, manylinux: "2_28" }
           - { platform: linux-arm64, runner: ubuntu-24.04-arm, manylinux: "2_28" }
           - { platform: macos-arm64, runner: macos-15 }
@@ -78,6 +77,15 @@ jobs:
           trap 'kill "$server"' EXIT
           curl --silent --show-error --fail --retry 30 --retry-delay 1 --retry-all-errors --max-time 30 \
             http://127.0.0.1:3000/v1/namespaces/books/documents/1
+          # By name, so that the command uses the host's resolver.
+          "$command" ns list --url http://localhost:3000 | grep books
+      - name: Check that the command needs a shared glibc, and no newer one than the wheel
+        if: matrix.manylinux
+        env:
+          MANYLINUX: ${{ matrix.manylinux }}
+        run: |
+          needed="$(objdump --private-headers target/unpacked/*/elacsym | grep -o 'GLIBC_[0-9.]*')"
+          printf '%s\n' "$(sort --version-sort <<<"$needed" | tail -n 1)" "GLIBC_${MANYLINUX/_/.}" | sort --version-sort --check
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.platform }}
@@ -109,6 +117,7 @@ jobs:
           curl --silent --show-error --fail --retry 30 --retry-delay 1 --retry-all-errors --max-time 30 \
             --header "Authorization: Bearer $key" --data '{"upsert_rows": [{"id": 1}]}' \
             http://127.0.0.1:3000/v2/namespaces/books
+          docker exec --env ELACSYM_API_KEY="$key" "$container" elacsym ns list --url http://localhost:3000 | grep books
       - name: Save the image
         env:
           PLATFORM: ${{ matrix.platform }}

@@ -1,4 +1,5 @@
-# For `sam deploy`. The folder `function` has a static `elacsym` for x86-64, and an executable `bootstrap` of two lines:
+# For `sam deploy`. The folder `function` has the `elacsym` of `deploy/release --manylinux 2_28` for x86-64, and an executable
+# `bootstrap` of two lines:
 #
 #   #!/bin/sh
 #   exec ./elacsym serve
