@@ -152,6 +152,8 @@ spec:
             - {name: ELACSYM_AUTH__REQUIRED, value: "true"}
             - {name: ELACSYM_CACHE__DISK_PATH, value: "/var/cache/elacsym"}
             - {name: ELACSYM_CACHE__DISK_SIZE, value: "10GiB"}
+            - {name: ELACSYM_COMPUTE__BACKGROUND_THREADS, value: "1"}
+            - {name: ELACSYM_COMPUTE__THREADS, value: "2"}
             - {name: ELACSYM_FLEET__ROLE, value: "query"}
             - {name: ELACSYM_LOG__FORMAT, value: "json"}
             - {name: ELACSYM_SERVER__GRPC, value: "50051"}
@@ -262,6 +264,8 @@ spec:
             - {name: ELACSYM_AUTH__REQUIRED, value: "true"}
             - {name: ELACSYM_CACHE__DISK_PATH, value: "/var/cache/elacsym"}
             - {name: ELACSYM_CACHE__DISK_SIZE, value: "10GiB"}
+            - {name: ELACSYM_COMPUTE__BACKGROUND_THREADS, value: "1"}
+            - {name: ELACSYM_COMPUTE__THREADS, value: "2"}
             - {name: ELACSYM_FLEET__ROLE, value: "indexer"}
             - {name: ELACSYM_LOG__FORMAT, value: "json"}
             - {name: ELACSYM_SERVER__GRPC, value: "50051"}

@@ -52,6 +52,9 @@ spec:
             - {name: http, containerPort: 3000}
             - {name: grpc, containerPort: 50051}
           env:
+            # As many as the CPU request. The default is one for each core of the node.
+            - {name: ELACSYM_COMPUTE__THREADS, value: "1"}
+            - {name: ELACSYM_COMPUTE__BACKGROUND_THREADS, value: "1"}
             - {name: ELACSYM_LOG__FORMAT, value: json}
             - {name: ELACSYM_SERVER__GRPC, value: "50051"}
             - {name: ELACSYM_SERVER__LISTEN, value: "0.0.0.0:3000"}

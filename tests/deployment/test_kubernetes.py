@@ -162,6 +162,17 @@ def test_pool_overrides_shared_variables_and_leaves_replicas_to_its_autoscaler(p
         assert "replicas" not in pool["spec"]
 
 
+@pytest.mark.parametrize(
+    "cpu, threads, background_threads",
+    [("2", "2", "1"), (8, "8", "4"), (0.5, "1", "1"), ("3500m", "4", "2"), (None, None, None)],
+)
+def test_threads_follow_the_cpu_request(processes, cpu, threads, background_threads):
+    resources = render(processes, MINIMAL | {"query": {"resources": {"requests": {"cpu": cpu}}}})
+    variables = variables_of(by_component(resources, "Deployment")["query"])
+    assert variables.get("ELACSYM_COMPUTE__THREADS") == threads
+    assert variables.get("ELACSYM_COMPUTE__BACKGROUND_THREADS") == background_threads
+
+
 def test_every_pool_gets_the_files_and_keys_of_models(processes):
     deployments = by_component(load(processes, "everything"), "Deployment")
     for pool in ["query", "indexer"]:

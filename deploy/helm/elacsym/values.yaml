@@ -61,7 +61,8 @@ query:
   autoscaling: {enabled: false, minReplicas: 3, maxReplicas: 12, cpuPercent: 70}
   # The disruption budget: a count or a percentage.
   maxUnavailable: 1
-  # A server sizes its caches by the memory limit (docs/sizing.md#memory).
+  # A server sizes its caches by the memory limit (docs/sizing.md#memory), and gets its `compute.threads` and
+  # `compute.background_threads` from the CPU request, rounded up.
   resources:
     requests: {cpu: "2", memory: 8Gi}
     limits: {memory: 8Gi}

@@ -16,6 +16,12 @@
   "ELACSYM_STORAGE__URL" .Values.storage.url
   "XDG_CACHE_HOME" "/var/cache/downloads"
 }}
+{{- /* Without a CPU limit, a server would start threads for all cores of its node. */}}
+{{- with (($pool.resources).requests).cpu }}
+{{- $cores := divf (trimSuffix "m" (toString .)) (ternary 1000 1 (hasSuffix "m" (toString .))) | ceil | int }}
+{{- $_ := set $env "ELACSYM_COMPUTE__THREADS" $cores }}
+{{- $_ := set $env "ELACSYM_COMPUTE__BACKGROUND_THREADS" (max 1 (div $cores 2)) }}
+{{- end }}
 {{- if $pool.cache.sizeGiB }}
 {{- $_ := set $env "ELACSYM_CACHE__DISK_PATH" "/var/cache/elacsym" }}
 {{- $_ := set $env "ELACSYM_CACHE__DISK_SIZE" (print $pool.cache.sizeGiB "GiB") }}
