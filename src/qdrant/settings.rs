@@ -85,7 +85,6 @@ fn check_strict_mode(config: &Field<'_>) -> Result<()> {
     let rules = config.object()?.iter();
     let rules = rules.filter(|(name, value)| *name != "enabled" && !value.is_null());
     let rules = Vec::from_iter(rules.map(|(name, _)| name));
-    // Over gRPC, no rule arrives here.
     let is_met = !rules.is_empty()
         && rules
             .iter()

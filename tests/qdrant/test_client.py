@@ -230,6 +230,40 @@ def test_replies_have_the_form_that_the_request_chose(server, is_grpc):
         assert client.create_payload_index("books", "n", "integer", wait=wait).status == status
 
 
+@both_listeners
+def test_settings_of_the_newest_client_are_accepted_and_shown(server, is_grpc):
+    client = server.client(is_grpc)
+    vectors = m.VectorParams(size=2, distance="Dot", datatype="turbo4", memory="cold")
+    hnsw = {"memory": "pinned", "indexing_algorithm": "hnsw", "indexing_effort": "xhigh"}
+    client.create_collection(
+        "books",
+        vectors,
+        hnsw_config=m.HnswConfigDiff(**hnsw),
+        strict_mode_config=m.StrictModeConfig(enabled=True, unindexed_filtering_retrieve=False),
+        payload=m.PayloadStorageParams(memory="cached"),
+        id_tracker=m.IdTrackerParams(memory="cold"),
+        rescoring_strategy="by_shard",
+    )
+    indexes = {
+        "kind": m.KeywordIndexParams(type="keyword", prefix=True, memory="cold"),
+        "text": m.TextIndexParams(type="text", tokenizer="word", stemmer={"type": "none"}, scoring={"type": "bm25"}),
+    }
+    for name, params in indexes.items():
+        client.create_payload_index("books", name, params)
+    for reader in (server.client(False), server.client(True)):
+        shown = reader.get_collection("books")
+        assert (shown.config.params.vectors, shown.config.params.payload.memory) == (vectors, "cached")
+        assert shown.config.hnsw_config.model_dump().items() >= hnsw.items()
+        assert {name: index.params for name, index in shown.payload_schema.items()} == indexes
+    kinds = ["novel", "note", "poem"]
+    client.upsert("books", [m.PointStruct(id=id, vector=[id, 1], payload={"kind": kinds[id]}) for id in range(3)])
+    prefix = m.Filter(must=[m.FieldCondition(key="kind", match=m.MatchPrefix(prefix="no"))])
+    params = m.SearchParams(idf="global", max_sparse_dims=4)
+    request = m.QueryRequest(query=[1, 0], filter=prefix, params=params, with_prefetch_scores=False)
+    [found] = client.query_batch_points("books", [request])
+    assert [hit.id for hit in found.points] == [1, 0]
+
+
 def test_collection_is_searched_by_the_command_and_by_mcp_and_has_backups_and_a_table(processes, server):
     server.call("PUT", "", {"vectors": {"size": 2, "distance": "Dot"}})
     texts = ["A calm sea", "A storm at sea", "The desert"]

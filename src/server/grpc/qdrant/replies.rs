@@ -98,16 +98,15 @@ pub(super) fn restate(message: &Message, value: Value) -> Map<String, Value> {
             ),
             params,
         ),
-        ("StemmingAlgorithm", params) => only(
-            &params["type"]
-                .as_str()
-                .map(str::to_owned)
-                .unwrap_or_default(),
-            params,
-        ),
+        ("StemmingAlgorithm", params) if params["type"] == "snowball" => only("snowball", params),
+        ("StemmingAlgorithm", params) => only("disabled", params),
         (name, Value::Object(mut fields)) => {
             match name {
                 "ScoredPoint" | "RetrievedPoint" => rename(&mut fields, "vector", "vectors"),
+                // The presence of the field turns it on.
+                "KeywordIndexParams" => {
+                    fields.retain(|name, value| name != "prefix" || *value == true)
+                }
                 "CollectionParams" => {
                     rename(&mut fields, "vectors", "vectors_config");
                     rename(&mut fields, "sparse_vectors", "sparse_vectors_config");

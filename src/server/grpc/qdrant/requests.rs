@@ -54,6 +54,7 @@ pub(super) fn is_wrapper(message: &str) -> bool {
             | "PayloadIncludeSelector"
             | "PayloadExcludeSelector"
             | "WithVectorsSelector"
+            | "WithPrefetchScoresSelector"
             | "VectorsSelector"
             | "StartFrom"
             | "OrderValue"
@@ -126,7 +127,9 @@ pub(super) fn restate(message: &str, mut fields: Fields) -> Result<Value, String
     fields.retain(|name, value| match name.as_str() {
         "weights" => value.as_array().is_none_or(|weights| !weights.is_empty()),
         "metadata" => value.as_object().is_none_or(|entries| !entries.is_empty()),
-        "datatype" | "tokenizer" => value != "default" && value != "unknown",
+        "datatype" | "tokenizer" | "memory" | "indexing_algorithm" | "indexing_effort" => {
+            value != "default" && value != "unknown"
+        }
         _ => true,
     });
     rearrange(message, fields)
@@ -162,10 +165,19 @@ fn rearrange(message: &str, mut fields: Fields) -> Result<Value, String> {
             return Ok(params);
         }
         "StemmingAlgorithm" => {
-            let (name, mut params) = fields.into_iter().next().ok_or("expected `snowball`")?;
-            params["type"] = name.into();
+            let (name, mut params) = fields
+                .into_iter()
+                .next()
+                .ok_or("expected `snowball` or `disabled`")?;
+            params["type"] = if name == "disabled" {
+                "none".into()
+            } else {
+                name.into()
+            };
             return Ok(params);
         }
+        "KeywordPrefixParams" => return Ok(true.into()),
+        "IdfParams" if fields.is_empty() => return Ok("global".into()),
         "PointStruct" => drop(fields.entry("vector").or_insert_with(|| json!({}))),
         "CreateFieldIndexCollection" => {
             let schema = fields
