@@ -118,6 +118,13 @@ def test_streamed_query_splits_a_result_that_is_too_large_for_a_default_client(s
     assert [message.HasField("performance") for message in messages] == [False] * 6 + [True]
 
 
+def test_compaction_purges_soft_deleted_documents_only_on_request(server):
+    upsert(server, document(1), document(2))
+    server.call("Batch", BOOKS | {"operations": [{"soft_delete": {"number": 1}}]})
+    assert server.call("Admin.Compact", BOOKS).purged_count == 0
+    assert server.call("Admin.PurgeAndCompact", BOOKS).purged_count == 1
+
+
 def test_cursor_pages_through_one_state_despite_later_writes_and_a_compaction(server):
     upsert(server, *(document(id) for id in range(5)))
     ids, cursor = [], ""

@@ -43,7 +43,7 @@ CALLS = [
     ("writer", "VecStore.Upsert", VECTOR | {"id": "3"}),
     ("writer", "VecStore.BatchUpsert", {"records": [VECTOR | {"id": "3"}]}),
     ("writer", "VecStore.SoftDelete VecStore.Restore VecStore.Delete", {"id": "3"}),
-    ("writer", "Admin.Flush Admin.Compact VecStore.Compact", {}),
+    ("writer", "Admin.Flush Admin.Compact Admin.PurgeAndCompact VecStore.Compact", {}),
     ("writer", "Admin.Branch", {"source": "acme-2"}),
     ("writer", "Admin.CreateSnapshot VecStore.CreateSnapshot", {"name": "s"}),
     ("admin", "Admin.RestoreSnapshot VecStore.RestoreSnapshot Admin.DeleteSnapshot", {"name": "s"}),

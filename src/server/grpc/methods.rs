@@ -90,6 +90,7 @@ static METHODS: LazyLock<BTreeMap<&'static str, Method>> = LazyLock::new(|| {
             DeleteAlias,           InBody(Manage),   Change,     admin::delete_alias;
             Flush,                 InBody(Write),    Repeatable, admin::flush;
             Compact,               InBody(Write),    Repeatable, admin::compact;
+            PurgeAndCompact,       InBody(Write),    Repeatable, admin::purge_and_compact;
             Branch,                InBody(Write),    Change,     admin::branch;
             CreateSnapshot,        InBody(Write),    Change,     admin::create_snapshot;
             ListSnapshots,         InBody(Inspect),  Repeatable, admin::list_snapshots;

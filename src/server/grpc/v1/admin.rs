@@ -207,11 +207,20 @@ pub(in crate::grpc) async fn flush(mut call: Call) -> Result<Reply> {
     call.reply(proto::CommitResponse { seq: seq.0 })
 }
 
-pub(in crate::grpc) async fn compact(mut call: Call) -> Result<Reply> {
-    let operation = admit(&mut call)
-        .await?
-        .begin_compaction(CompactionOptions::default())
-        .await?;
+pub(in crate::grpc) async fn compact(call: Call) -> Result<Reply> {
+    compact_with(call, CompactionOptions::default()).await
+}
+
+pub(in crate::grpc) async fn purge_and_compact(call: Call) -> Result<Reply> {
+    let options = CompactionOptions {
+        purge_soft_deleted: true,
+        ..CompactionOptions::default()
+    };
+    compact_with(call, options).await
+}
+
+async fn compact_with(mut call: Call, options: CompactionOptions) -> Result<Reply> {
+    let operation = admit(&mut call).await?.begin_compaction(options).await?;
     let outcome = operation.ended().await;
     call.reply::<proto::CompactResponse>(to_message(ReportView::from_outcome(
         &operation, &outcome,
