@@ -9,7 +9,9 @@ mod nesting;
 use std::io::Write;
 use std::path::Path;
 
-use elacsym_api::files::schema_file::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
+use elacsym_api::files::schema_file::{
+    ENCRYPTION_KEY, NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX,
+};
 use elacsym_api::files::table::cell_text;
 use elacsym_client::{Client, Namespace, allowed_rows};
 use elacsym_core::{error, rows, types};
@@ -70,7 +72,7 @@ impl<'a> Export<'a> {
         if iceberg::is_chosen(self.args) {
             return iceberg::export(&namespace, self.args, stream, tell).await;
         }
-        let n_rows = write_rows(&namespace, self.args, stream).await?;
+        let n_rows = write_rows(&namespace, self.args, stream, tell).await?;
         if let Some(path) = &self.args.output {
             tell(&format!(
                 "exported {n_rows} documents from `{}` to {}",
@@ -82,8 +84,15 @@ impl<'a> Export<'a> {
     }
 }
 
-async fn write_rows(namespace: &Namespace, args: &ExportArgs, stream: Output) -> Result<u64> {
-    let mut schema = schema_with_metric(namespace).await?;
+async fn write_rows(
+    namespace: &Namespace,
+    args: &ExportArgs,
+    stream: Output,
+    tell: Observer<'_>,
+) -> Result<u64> {
+    let metadata = namespace.metadata().await?;
+    let mut schema = schema_with_metric(&namespace.schema().await?, &metadata);
+    let key_name = metadata["encryption"]["key_name"].as_str();
     let destination = args
         .output
         .as_deref()
@@ -143,6 +152,11 @@ async fn write_rows(namespace: &Namespace, args: &ExportArgs, stream: Output) ->
     }
     output.finish()?;
     let Some(destination) = destination.filter(Destination::is_file) else {
+        if let Some(key) = key_name {
+            tell(&format!(
+                "an import of these rows will not know the encryption key `{key}`: export to a file with --output, whose schema file names it"
+            ));
+        }
         return Ok(n_rows);
     };
     schema.extend(
@@ -151,6 +165,7 @@ async fn write_rows(namespace: &Namespace, args: &ExportArgs, stream: Output) ->
             .map(|nesting| (NESTING_KEY.to_owned(), nesting)),
     );
     schema.extend(lacks_vector.then(|| (OPTIONAL_VECTORS_KEY.to_owned(), true.into())));
+    schema.extend(key_name.map(|_| (ENCRYPTION_KEY.to_owned(), metadata["encryption"].clone())));
     let schema_file = Destination::create(Path::new(&format!(
         "{}{SCHEMA_SUFFIX}",
         destination.path().display()
@@ -176,19 +191,15 @@ fn is_vector(options: &Value) -> bool {
 }
 
 /// The schema of a namespace, in which each vector and each list of them names the distance metric.
-async fn schema_with_metric(namespace: &Namespace) -> Result<Map<String, Value>> {
-    let schema = namespace.schema().await?;
+fn schema_with_metric(schema: &Value, metadata: &Value) -> Map<String, Value> {
     let mut schema = schema.as_object().cloned().unwrap_or_default();
-    if schema.values().any(|options| !options["ann"].is_null()) {
-        let metadata = namespace.metadata().await?;
-        for (name, options) in &mut schema {
-            let ann = &metadata["schema"][name]["ann"];
-            if ann.is_object() {
-                options["ann"] = ann.clone();
-            }
+    for (name, options) in &mut schema {
+        let ann = &metadata["schema"][name]["ann"];
+        if ann.is_object() {
+            options["ann"] = ann.clone();
         }
     }
-    Ok(schema)
+    schema
 }
 
 fn open_writer(

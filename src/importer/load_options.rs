@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use elacsym_api::files::Names;
-use elacsym_api::files::schema_file::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
+use elacsym_api::files::schema_file::{
+    ENCRYPTION_KEY, NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX,
+};
 use serde_json::{Map, Value, json};
 
 use super::arguments::ImportArgs;
@@ -65,7 +67,7 @@ impl LoadOptions<'_> {
     /// added later may be missing. Errors: as [`Self::parameters`].
     pub(super) fn creation(&self, input: &Input) -> Result<Option<Value>> {
         let schema = self.schema_file(Some(input))?.unwrap_or_default();
-        let body = || json!({"create_namespace": true, "schema": {"id": schema.get("id")}});
+        let body = || json!({"create_namespace": true, "schema": {"id": schema.get("id")}, "encryption": schema.get(ENCRYPTION_KEY)});
         Ok((schema.get(OPTIONAL_VECTORS_KEY) == Some(&Value::Bool(true))).then(body))
     }
 
@@ -104,14 +106,15 @@ impl LoadOptions<'_> {
 
     /// The parameters for one file, or for none. Errors: `InvalidRequest` or `Unavailable` for its schema file.
     pub(super) fn parameters(&self, input: Option<&Input>) -> Result<Vec<(&'static str, String)>> {
-        let (schema, nesting) = match self.declarations(input)? {
+        let (schema, nesting, encryption) = match self.declarations(input)? {
             Some(mut schema) => {
                 schema.remove(OPTIONAL_VECTORS_KEY);
                 let nesting = schema.remove(NESTING_KEY).unwrap_or_default();
+                let encryption = schema.remove(ENCRYPTION_KEY).unwrap_or_default();
                 // Minified, since it goes into the URL.
-                (Some(Value::Object(schema).to_string()), nesting)
+                (Some(Value::Object(schema).to_string()), nesting, encryption)
             }
-            None => (self.args.schema.clone(), Value::Null),
+            None => (self.args.schema.clone(), Value::Null, Value::Null),
         };
         let flag = |is_flag_given: bool| is_flag_given.then(|| "true".to_owned());
         let is_sheet = input.is_some_and(Input::is_sheet);
@@ -130,6 +133,10 @@ impl LoadOptions<'_> {
                 self.args.ttl_seconds.map(|seconds| seconds.to_string()),
             ),
             ("schema", schema),
+            (
+                "encryption",
+                (!encryption.is_null()).then(|| encryption.to_string()),
+            ),
             ("distance_metric", self.args.distance_metric.clone()),
             ("encoding", unless_sheet(&self.args.encoding, "utf-8")),
             ("decimal", self.args.tables.decimal.clone()),

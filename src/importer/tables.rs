@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use elacsym_api::files::schema_file::ENCRYPTION_KEY;
 use elacsym_api::import::{Findings, ImportOptions, Survey};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_client::Namespace;
@@ -42,6 +43,16 @@ pub(super) async fn import_all(
     let partitions = partition_values(&Vec::from_iter(
         inputs.iter().map(|input| input.found_path.as_str()),
     ));
+    if let Some(input) = inputs.first()
+        && let Some(schema) = options.declarations(Some(input))?
+        && let Some(key) = schema
+            .get(ENCRYPTION_KEY)
+            .and_then(|encryption| encryption["key_name"].as_str())
+    {
+        context.note(&format!(
+            "the schema requires the encryption key `{key}`; for another key or none, give `{ENCRYPTION_KEY}` in --schema"
+        ));
+    }
     let is_creating = is_new_namespace && !args.dry_run;
     if is_creating
         && let Some(input) = inputs.first()

@@ -217,6 +217,27 @@ async fn workers_of_a_distributed_load_write_under_the_key() -> elacsym::error::
 }
 
 #[tokio::test]
+async fn load_creates_its_namespace_with_its_key_or_writes_nothing() {
+    let (rig, store) = rig();
+    let load = async |key: &str, id: u64| {
+        let encryption = under(key)
+            .to_string()
+            .replace('"', "%22")
+            .replace('{', "%7B")
+            .replace('}', "%7D");
+        let path = format!("bulk?format=json&encryption={encryption}");
+        rig.call("POST", &path, json!({"id": id})).await.0
+    };
+    assert_eq!(load("foreign", 1).await, 400);
+    assert_eq!(rig.call("GET", "metadata", Value::Null).await.0, 404);
+    assert_eq!(load("own-1", 2).await, 200);
+    assert_eq!(load("own-1", 3).await, 200);
+    assert_eq!(load("own-2", 4).await, 400);
+    assert_eq!(rig.all_ids().await, [2, 3]);
+    assert_eq!(store.keys_of(&["ns/"]), [Some("own-1".to_owned())].into());
+}
+
+#[tokio::test]
 async fn copy_changes_the_key_and_a_later_namespace_of_the_name_has_its_own() {
     let (rig, store) = rig();
     rig.write(rows(0..5, json!({"cmek": {"key_name": "own-1"}})))

@@ -106,6 +106,18 @@ def test_forwarded_writes_and_imports_keep_the_key(processes, store, tmp_path):
     check_objects(store, ENCRYPTION["encryption_context"])
 
 
+def test_export_and_import_keep_the_key(processes, store, tmp_path):
+    server = processes.serve(store.settings | SETTINGS)
+    write(server, "books", range(3), encryption=ENCRYPTION)
+    file, url = tmp_path / "books.parquet", f"--url={server.url}"
+    processes.run([BINARY, "export", "books", "-o", file, url])
+    processes.run([BINARY, "import", file, "-n", "books-2", url])
+    assert namespace(server, "books-2").metadata().encryption.to_dict() == ENCRYPTION
+    assert "allowed_keys" in processes.run([BINARY, "import", file, "-n", "other", url], status=1)
+    server.stop()
+    check_objects(store, ENCRYPTION["encryption_context"])
+
+
 def test_unknown_key_and_a_store_that_ignores_keys_are_refused(processes, store):
     server = processes.serve(store.settings | SETTINGS)
     with pytest.raises(turbopuffer.BadRequestError, match="`books-missing` cannot be used"):

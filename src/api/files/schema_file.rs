@@ -6,3 +6,5 @@ pub const SCHEMA_SUFFIX: &str = ".schema.json";
 pub const NESTING_KEY: &str = "$nesting";
 /// The entry of a schema file that is `true` if some documents lack a vector.
 pub const OPTIONAL_VECTORS_KEY: &str = "$optional_vectors";
+/// The entry of a schema file with the `encryption` of a namespace that has a customer-managed key.
+pub const ENCRYPTION_KEY: &str = "$encryption";

@@ -31,9 +31,13 @@ impl<'a> Pieces<'a> {
         upload: Upload,
         schema: &NamespaceSchema,
     ) -> Result<Self> {
-        if options.numbers_rows || options.skips_invalid_rows || options.is_dry_run {
+        if options.numbers_rows
+            || options.skips_invalid_rows
+            || options.is_dry_run
+            || options.encryption.is_some()
+        {
             return Err(Error::invalid(
-                "a distributed load takes neither `number_rows`, `on_error` nor `dry_run`",
+                "a distributed load takes neither `number_rows`, `on_error`, `dry_run` nor `encryption`",
             ));
         }
         let source = Source::new(

@@ -10,13 +10,15 @@ use crate::files::table::{ColumnType, QuoteStyle, TableOptions};
 use crate::files::text::Text;
 use crate::runtime::{MemoryBudget, Meter};
 use crate::types::document::{RawValue, SchemaSpec};
+use crate::types::encryption::Encryption;
 use crate::types::write::WriteBatch;
 use crate::types::{AttributeType, DistanceMetric, IdKind, NamespaceSchema};
+use crate::wire::encryption::parse_encryption;
 use crate::wire::namespace::schema::parse_schema_body;
 use crate::wire::parameters::Parameters;
 
 /// The accepted parameter names.
-const PARAMETER_NAMES: [&str; 25] = [
+const PARAMETER_NAMES: [&str; 26] = [
     "ttl_seconds",
     "nested",
     "on_error",
@@ -42,6 +44,7 @@ const PARAMETER_NAMES: [&str; 25] = [
     "row_offset",
     "long_text",
     "require",
+    "encryption",
 ];
 /// The largest `row_offset`. Numbers stay far below the largest id.
 const ROW_OFFSET_MAX: u64 = 1 << 53;
@@ -62,6 +65,8 @@ pub struct ImportOptions {
     pub(super) schema: SchemaSpec,
     pub(super) metric: Option<DistanceMetric>,
     pub(super) ttl_seconds: Option<u64>,
+    /// The encryption that the namespace has, or gets if the load creates it.
+    pub(super) encryption: Option<Encryption>,
     /// Whether objects in JSON input stay objects, instead of becoming attributes with dotted names.
     pub(super) is_nested: bool,
     pub(super) is_dry_run: bool,
@@ -222,6 +227,7 @@ impl ImportOptions {
         declarations: &mut WriteBatch,
         plan: Plan,
     ) {
+        declarations.encryption.clone_from(&self.encryption);
         let needs_metric = old_schema.metric.is_none() && plan.has_vectors;
         // The others are those of single attributes.
         let mut declared_metrics = self
@@ -395,6 +401,7 @@ impl ImportOptions {
                 })?;
             }
             "distance_metric" => self.metric = parameter.metric(name)?,
+            "encryption" => self.encryption = Some(parse_encryption(value)?),
             "ttl_seconds" => self.ttl_seconds = parameter.seconds(name)?,
             "number_rows" => self.numbers_rows = parameter.flag(name)?,
             "nested" => self.is_nested = parameter.flag(name)?,

@@ -1,4 +1,4 @@
-//! The `encryption` of a write, a copy and the metadata.
+//! The `encryption` of a write, a load, a copy and the metadata.
 
 use std::collections::BTreeMap;
 
@@ -85,6 +85,14 @@ impl EncryptionSettings {
             key.map_err(|error| error.within(&format!("`{path}`")))?,
         ))
     }
+}
+
+/// Parses the JSON of the parameter `encryption`. Errors: `Malformed`, `InvalidRequest`.
+pub(crate) fn parse_encryption(text: &str) -> Result<Encryption> {
+    const PATH: &str = "encryption";
+    let value: Value =
+        serde_json::from_str(text).map_err(|_| invalid(PATH, "expected JSON, as in a write"))?;
+    EncryptionSettings::from_json(PATH, &value)?.parse(PATH)
 }
 
 /// The encryption of a namespace: `sse` or `cmek` in v1, and `mode` with its key in v2.

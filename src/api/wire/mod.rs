@@ -6,7 +6,7 @@
 
 pub mod admin;
 pub mod byte_stream;
-mod encryption;
+pub(crate) mod encryption;
 pub mod history;
 pub mod iceberg;
 pub mod idempotency;

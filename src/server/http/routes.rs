@@ -275,6 +275,7 @@ fn table() -> Table {
             .query("header", &flag()).query("quoting", &one_of(&["double", "backslash", "none"])).query("column", &text())
             .query("exclude", &text()).query("path", &text()).query("set", &text()).query("json", &text()).query("object", &text())
             .query("row_offset", &at_least(0)).query("long_text", &one_of(&["refuse", "unfilter"])).query("require", &text())
+            .query("encryption", &text())
             .query("dry_run", &flag()).idempotent().file("application/x-ndjson").file("application/json").file("text/csv")
             .file("application/vnd.apache.parquet").file("application/vnd.apache.arrow.stream").reply::<LoadReply>(200)
         }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::files::{expect_rows, import_text};
+use super::files::{expect_rows, folder, import, import_text};
 use super::{done, run};
 
 fn exported_schema(dir: &Path, name: &str) -> String {
@@ -122,5 +122,33 @@ fn renamed_column_of_json_text_is_parsed_under_either_name() {
             json!([{"id": 1, "new": {"kind": "a"}}]),
             "",
         );
+    }
+}
+
+#[test]
+fn export_with_an_encryption_key_is_imported_without_it_only_on_request() {
+    for has_optional_vectors in [false, true] {
+        let schema = json!({
+            "id": "uint", "$optional_vectors": has_optional_vectors,
+            "$encryption": {"mode": "customer-managed", "key_name": "books-key"},
+        })
+        .to_string();
+        let dir = folder(&[
+            ("a.ndjson", br#"{"id": 1}"#),
+            ("a.ndjson.schema.json", schema.as_bytes()),
+        ]);
+        let dir = dir.path();
+        // A directory has no key service.
+        let (is_done, told) = import(dir, "a.ndjson");
+        assert!(
+            !is_done && told.contains("`$encryption` in --schema"),
+            "{told}"
+        );
+        assert!(!run(dir, &["export", "t"]).status.success());
+        let (is_done, told) = import(
+            dir,
+            r#"a.ndjson --schema {"$encryption":{"mode":"default"}}"#,
+        );
+        assert!(is_done, "{told}");
     }
 }

@@ -183,6 +183,7 @@ class LoadOptions(TableOptions, total=False):
     decimal: Literal[".", ","]
     dry_run: bool
     encoding: str
+    encryption: Mapping[str, Any]
     format: str
     header: bool
     long_text: Literal["refuse", "unfilter"]
