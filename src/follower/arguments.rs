@@ -54,7 +54,8 @@ pub struct FollowArgs {
     /// Stop following for good: drop the replication slots and publications in PostgreSQL, and exit. The namespaces keep their documents
     #[arg(long, conflicts_with = "verify")]
     pub(crate) stop: bool,
-    /// Start even if PostgreSQL sets no limit on the WAL that a slot retains, or the event trigger cannot be created
+    /// Start even if PostgreSQL sets no limit on the WAL that a slot retains, may take the follower for a synchronous standby, or the
+    /// event trigger cannot be created
     #[arg(long)]
     pub(crate) accept_risks: bool,
     /// Prefix for the names of replication slots and publications. Two deployments that follow the same table need different prefixes

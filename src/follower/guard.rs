@@ -18,9 +18,15 @@ const RETRY_MS: u64 = 1_000;
 /// The time between two looks at the locks, milliseconds. It is well below PostgreSQL's default `deadlock_timeout`.
 const LOCK_POLL_MS: u64 = 250;
 
-/// Refuses to begin following a table while that can stop the application, unless the risks are accepted. A table that is followed
-/// already continues. Errors: `InvalidRequest` with the SQL that removes the risks; `Unavailable`.
-pub(super) async fn check_risks(follower: &Follower<'_>, keeps_all_wal: bool) -> Result<()> {
+/// Refuses to begin following a table while that can stop the application or lose its commits, unless the risks are accepted. A table
+/// that is followed already continues.
+///
+/// Errors: `InvalidRequest` with the SQL that removes the risks; `Unavailable`.
+pub(super) async fn check_risks(
+    follower: &Follower<'_>,
+    keeps_all_wal: bool,
+    may_be_standby: bool,
+) -> Result<()> {
     if follower.args.accept_risks {
         return Ok(());
     }
@@ -30,6 +36,11 @@ pub(super) async fn check_risks(follower: &Follower<'_>, keeps_all_wal: bool) ->
     if keeps_all_wal {
         steps += "\n  -- Otherwise the slot of a stopped follower fills the disk. Choose a size that the disk can spare.\
                   \n  ALTER SYSTEM SET max_slot_wal_keep_size = '10GB';\n  SELECT pg_reload_conf();";
+    }
+    if may_be_standby {
+        // Only a comment: with a name that no standby has, every commit would wait for ever.
+        steps += "\n  -- Otherwise the follower can be the synchronous standby, and a failover loses confirmed commits.\
+                  \n  -- Set synchronous_standby_names to the names of your real standbys, without `*` and `elacsym`.";
     }
     if !trigger.exists && !trigger.is_superuser {
         steps += "\n  -- Otherwise a migration can make UPDATE and DELETE fail. This needs a superuser.\n  ";
@@ -45,7 +56,7 @@ pub(super) async fn check_risks(follower: &Follower<'_>, keeps_all_wal: bool) ->
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "following {} could stop your application. Pass --accept-risks, or as an administrator of the database, run:{steps}",
+        "following {} could stop your application or lose its commits. Pass --accept-risks, or as an administrator of the database, run:{steps}",
         follower.plan.table
     )))
 }

@@ -180,15 +180,16 @@ impl Follower<'_> {
         let keeps_all_wal = database
             .check_setup(&table, &mapping.columns, all_slots)
             .await?;
-        guard::check_risks(self, keeps_all_wal).await?;
+        let may_be_standby = database.takes_follower_for_standby().await?;
+        guard::check_risks(self, keeps_all_wal, may_be_standby).await?;
         if keeps_all_wal && all_slots.first() == Some(&self.plan.slot.as_str()) {
             self.warn(format_args!(
                 "while no follower runs, its slot keeps WAL until the disk is full: set `max_slot_wal_keep_size`, or end it with --stop"
             ));
         }
-        if database.takes_any_standby().await? {
+        if may_be_standby {
             self.say_once(
-                "warning: `synchronous_standby_names` has `*`, so PostgreSQL may take the follower for its synchronous standby, and commits then wait for it: list the standbys by name".to_owned(),
+                "warning: `synchronous_standby_names` has `*` or `elacsym`, so PostgreSQL may take the follower for its synchronous standby, and then confirm commits that no real standby has: list only the real standbys".to_owned(),
             );
         }
         Ok(())

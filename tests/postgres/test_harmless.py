@@ -281,4 +281,6 @@ def test_start_tells_of_a_closed_schema_of_the_key_and_of_synchronous_replicatio
     rig.sql("alter system set synchronous_standby_names = '*'")
     rig.sql("select pg_reload_conf()")
     eventually(lambda: rig.sql("show synchronous_standby_names") == [("*",)])
+    assert "Set synchronous_standby_names" in rig.run(status=2, accepts_risks=False)
+    assert rig.slots_and_publications() == []
     rig.follow(until="synchronous standby")

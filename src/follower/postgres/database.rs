@@ -291,10 +291,12 @@ impl<'a> Database<'a> {
         Ok(closed_schemas.join(", "))
     }
 
-    /// Whether any replication connection may become a synchronous standby.
-    pub(crate) async fn takes_any_standby(&mut self) -> Result<bool> {
-        self.ask("SELECT to_json(strpos(current_setting('synchronous_standby_names'), '*') > 0)")
-            .await
+    /// Whether the follower's replication connection may become a synchronous standby.
+    pub(crate) async fn takes_follower_for_standby(&mut self) -> Result<bool> {
+        let names: String = self
+            .ask("SELECT to_json(current_setting('synchronous_standby_names'))")
+            .await?;
+        Ok(super::settings::includes_follower(&names))
     }
 
     pub(crate) async fn has_free_slot(&mut self) -> Result<bool> {

@@ -150,7 +150,7 @@ impl Login<'_> {
         let mut parameters = vec![
             ("user", &*self.address.user),
             ("database", &*self.address.database),
-            ("application_name", "elacsym"),
+            ("application_name", settings::APPLICATION_NAME),
             ("client_encoding", "UTF8"),
             ("options", &*options),
         ];

@@ -4,6 +4,9 @@ use super::address::{Address, Host, SessionTarget};
 use super::connection::{Connection, quote_text};
 use crate::error::{Error, Result};
 
+/// The name of every connection, by which PostgreSQL also chooses its synchronous standbys.
+pub(super) const APPLICATION_NAME: &str = "elacsym";
+
 /// The value of `idle_in_transaction_session_timeout`. It is no default, so it also shows that the settings have arrived.
 const IDLE_TIMEOUT: &str = "601s";
 
@@ -40,6 +43,14 @@ const SESSION_SQL: &str = "SELECT pg_catalog.current_setting('server_version_num
 
 pub(super) const POOLER_ADVICE: &str =
     "a pooler such as PgBouncer cannot be followed: use the direct address of the database";
+
+/// Whether a value of `synchronous_standby_names` includes the follower.
+pub(super) fn includes_follower(standby_names: &str) -> bool {
+    standby_names
+        .split([',', '(', ')'])
+        .map(|name| name.trim().trim_matches('"'))
+        .any(|name| name == "*" || name.eq_ignore_ascii_case(APPLICATION_NAME))
+}
 
 /// The `options` of a login. The follower's come last, and so override the user's.
 pub(super) fn login_options(address: &Address) -> String {
@@ -121,4 +132,19 @@ pub(super) async fn qualify_table(connection: &mut Connection, name: &str) -> Re
     }
     let sql = format!("SELECT {}::oid::regclass", quote_text(&id));
     Ok(connection.run(&sql).await?.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::includes_follower;
+
+    #[test]
+    fn follower_is_a_synchronous_standby_by_a_star_or_by_its_name() {
+        for names in ["*", "a, Elacsym", r#"ANY 1 (a, "*")"#, r#"2 ("elacsym",b)"#] {
+            assert!(includes_follower(names), "{names}");
+        }
+        for names in ["", "FIRST 1 (a, elacsym_2)", r#""a*""#] {
+            assert!(!includes_follower(names), "{names}");
+        }
+    }
 }
