@@ -25,6 +25,7 @@ pub(crate) fn refusal(status: u16, body: &Value) -> Error {
         Code::IdempotencyKeyReused,
         Code::SegmentsOutdated,
         Code::PositionChanged,
+        Code::AliasChanged,
         Code::ByFilterTooMuch,
     ]
     .into_iter()

@@ -9,7 +9,7 @@ use super::body::{self, LongTexts};
 use super::changes::Batch;
 use super::cursor::{Cursor, State};
 use super::mapping::ColumnMap;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 use crate::runtime::{OsEntropy, SystemClock};
 use crate::types::position::{POSTGRES, Position};
 use crate::types::{Clock, Entropy, NamespaceName};
@@ -256,6 +256,16 @@ impl<'a> Replicas<'a> {
         replica.position = next;
         self.last_number = number;
         Ok(replica)
+    }
+
+    /// Has the server check that the alias could stand for a new namespace. It changes nothing, since its condition is that the alias
+    /// does so already. The server checks the key's rights before that.
+    pub(super) async fn rehearse_serving(&self, name: &NamespaceName) -> Result<()> {
+        let name = name.as_str();
+        match self.client.set_alias(self.alias, name, Some(name)).await {
+            Err(error) if error.code() != Code::AliasChanged => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Lets the alias stand for a namespace, unless another follower has switched it meanwhile.

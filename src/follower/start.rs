@@ -113,7 +113,7 @@ impl<'a> Source<'a> {
             }
         }
         if replicas.served_replica().is_none() {
-            replicas.serve(replica.name()).await?;
+            replicas.rehearse_serving(replica.name()).await?;
         }
         follower.note_start();
         self.database.drop_slot().await?;

@@ -9,7 +9,7 @@ import urllib.request
 from pathlib import Path
 
 import psycopg
-from processes import BINARY, OPENER, Server, eventually, free_address, http
+from processes import BINARY, OPENER, OPERATOR_KEY, WITH_KEYS, Server, eventually, free_address, http
 
 PROGRAMS = Path(os.environ["ELACSYM_TEST_POSTGRES"])
 # PostgreSQL refuses to run as root.
@@ -86,6 +86,13 @@ class Rig:
         kill(self.server.process)
         self.server = self.serve(self.address)
 
+    def require_key(self, role):
+        """Makes the server require keys, and returns one for the table's namespaces."""
+        self.restart_server(WITH_KEYS)
+        self.server.key = OPERATOR_KEY
+        spec = {"name": "follower", "role": role, "namespaces": ["items", "items-*"]}
+        return self.server.post("/v1/admin/keys", spec)["key"]
+
     def command(self, *flags, url=None, accepts_risks=True):
         flags += ("--accept-risks",) * accepts_risks
         tables = [] if any(flag.startswith("--table") for flag in flags) else ["--table=public.items"]
@@ -117,12 +124,13 @@ class Rig:
         return documents
 
     def get(self, path):
-        status, text = http(self.server.url + path)
+        status, text = http(self.server.url + path, headers={"authorization": f"Bearer {self.server.key}"})
         assert status == 200, text
         return json.loads(text)
 
     def send(self, method, path, body):
         request = urllib.request.Request(self.server.url + path, json.dumps(body).encode(), method=method)
+        request.add_header("authorization", f"Bearer {self.server.key}")
         OPENER.open(request, timeout=90).close()
 
     def slots_and_publications(self):

@@ -72,11 +72,12 @@ def test_copy_resumes_after_a_kill_and_gives_way_to_a_migration(rig):
     rig.sql("create table items (id int primary key, body text)")
     rig.sql("insert into items select id, 'old' from generate_series(1, 20000) id")
     follower = rig.follow("--commit-size=8KiB", until="copying")
-    eventually(lambda: rig.cursor()["rows_copied"] > 500)
+    eventually(lambda: rig.cursor("items-pg1")["rows_copied"] > 500)
     rig.sql("set lock_timeout = '5s'; alter table items alter body set default 'x'")
     kill(follower)
-    n_copied = rig.cursor()["rows_copied"]
+    n_copied = rig.cursor("items-pg1")["rows_copied"]
     assert n_copied < 20_000
+    rig.server.post("/v2/namespaces/items/query", {"rank_by": ["id", "asc"], "limit": 1}, status=404)
     rig.sql("update items set body = 'new' where id in (1, 19999); delete from items where id = 2")
     rig.sql("update items set id = 30000 where id = 3; update items set id = 2 where id = 20000")
     address = free_address()

@@ -38,6 +38,12 @@ def test_wrong_tables_and_flags_are_refused_before_anything_is_created(rig):
     assert_untouched(rig)
 
 
+def test_key_that_may_not_create_the_alias_is_refused_before_the_copy(rig):
+    rig.sql(TABLE)
+    assert "`admin`" in rig.run(f"--api-key={rig.require_key('write')}", status=1)
+    assert_untouched(rig)
+
+
 def test_statements_that_the_check_prints_are_enough(rig):
     rig.sql(f"{TABLE}; create role reader login; alter table items enable row level security")
     rig.sql("alter system set wal_level = replica")

@@ -69,10 +69,10 @@ def test_copy_resumes_after_undecodable_keys_and_in_the_order_of_an_extension(ri
     )
     for n_copied in (30, 630):
         follower = rig.follow("--commit-size=2KiB", until="copying")
-        eventually(lambda n_copied=n_copied: rig.cursor()["rows_copied"] > n_copied)
+        eventually(lambda n_copied=n_copied: rig.cursor("items-pg1")["rows_copied"] > n_copied)
         kill(follower)
         rig.sql("update items set title = title || '!' where number <= 5")
-    assert rig.cursor()["state"] == "copying"
+    assert rig.cursor("items-pg1")["state"] == "copying"
     rig.follow()
     assert texts(rig) == sorted(title for (title,) in rig.sql("select title from items where number % 5 <> 2"))
     assert rig.copy_name() == "items-pg1"
@@ -84,10 +84,10 @@ def test_copy_resumes_after_a_key_of_a_composite_type_or_of_a_domain_over_an_enu
     rig.sql(f"create table items (kind {kind}, number int, title text, primary key (kind, number))")
     rig.sql(f"insert into items select {value}, n, n from generate_series(1, 1500) n")
     follower = rig.follow("--commit-size=1KiB", until="copying")
-    eventually(lambda: rig.cursor()["rows_copied"] > 30)
+    eventually(lambda: rig.cursor("items-pg1")["rows_copied"] > 30)
     kill(follower)
     rig.sql("update items set title = title || '!' where number <= 5")
-    assert rig.cursor()["state"] == "copying"
+    assert rig.cursor("items-pg1")["state"] == "copying"
     rig.follow()
     assert texts(rig) == sorted(title for (title,) in rig.sql("select title from items"))
     assert rig.copy_name() == "items-pg1"
@@ -106,9 +106,9 @@ def test_copy_starts_over_if_the_order_of_its_key_changes(rig):
     rig.sql("create table items (id text primary key, title text)")
     rig.sql("insert into items select (array['a', 'B'])[1 + n % 2] || n, n from generate_series(1, 1500) n")
     follower = rig.follow("--commit-size=1KiB", until="copying")
-    eventually(lambda: rig.cursor()["rows_copied"] > 30)
+    eventually(lambda: rig.cursor("items-pg1")["rows_copied"] > 30)
     kill(follower)
-    assert rig.cursor()["state"] == "copying"
+    assert rig.cursor("items-pg1")["state"] == "copying"
     # A build without ICU has no other order, but another collation.
     collation = "und-x-icu" if rig.sql("select from pg_collation where collname = 'und-x-icu'") else "ucs_basic"
     rig.sql(f'alter table items alter id type text collate "{collation}"')

@@ -7,7 +7,7 @@ use super::address::Address;
 use super::charset::{CHARACTERS_SQL, Charset, UNCHECKED_NAMES_SQL};
 use super::connection::{Connection, quote_name, quote_text};
 use super::lookout::{Backend, publish_generated_sql, transactions_sql};
-use super::settings::{publication_change, qualify_table, with_role_path};
+use super::settings::{includes_follower, publication_change, qualify_table, with_role_path};
 use super::table::{Column, DESCRIPTION_SQL, Table};
 use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
@@ -296,7 +296,7 @@ impl<'a> Database<'a> {
         let names: String = self
             .ask("SELECT to_json(current_setting('synchronous_standby_names'))")
             .await?;
-        Ok(super::settings::includes_follower(&names))
+        Ok(includes_follower(&names))
     }
 
     pub(crate) async fn has_free_slot(&mut self) -> Result<bool> {
