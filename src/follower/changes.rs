@@ -1,14 +1,17 @@
 //! Changes to rows, and their net effect within one commit. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::postgres::UNDECODABLE;
-use super::values::Conversion;
+use super::values::{Conversion, Loss};
 use crate::types::position::Lsn;
 
 /// The memory of a change and of each of its fields, beside their texts.
 const CHANGE_BYTES: usize = 128;
 const FIELD_BYTES: usize = 24;
+
+/// The parts of values that are not kept, each with the place of its column.
+pub(super) type Losses = BTreeSet<(usize, Loss)>;
 
 /// The primary key of a row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +35,7 @@ pub(super) struct Row {
     pub(super) key: Key,
     /// A field for each attribute.
     pub(super) fields: Conversion<Vec<Field>>,
+    pub(super) losses: Losses,
 }
 
 #[derive(Debug)]
@@ -143,6 +147,7 @@ pub(super) struct Batch {
     pub(super) rows: BTreeMap<Key, Option<Version>>,
     /// The rows that cannot be stored, each with the reason.
     pub(super) set_aside: Vec<String>,
+    pub(super) losses: Losses,
     pub(super) size: Size,
     /// The transactions that it holds, whole or in part.
     pub(super) transactions: Vec<Lsn>,
@@ -178,6 +183,7 @@ impl Batch {
             },
             Err(problem) => return self.put_aside(row.key, &problem),
         };
+        self.losses.extend(row.losses);
         match earlier {
             Some(Some(earlier)) => {
                 version.complete(|place| earlier.fields[place].clone());
@@ -222,6 +228,7 @@ mod tests {
                 let row = |field| Row {
                     key: new.clone(),
                     fields: Ok(vec![field]),
+                    losses: Losses::new(),
                 };
                 let is_free = !table.contains_key(&new.id) || old == new;
                 match table.remove(&old.id) {

@@ -6,12 +6,12 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::changes::{Field, Key, Row};
+use super::changes::{Field, Key, Losses, Row};
 use super::plan::{Choice, Plan};
 use super::postgres::{
     Cell, Charset, Column, Table, UNDECODABLE, quote_name, quote_value, unconverted, with_role_path,
 };
-use super::values::{Conversion, Element, Kind, quote};
+use super::values::{Conversion, Element, Kind, Loss, quote};
 use crate::error::{Error, Result};
 use crate::types::limits::ID_BYTES_MAX;
 
@@ -330,13 +330,17 @@ impl ColumnMap {
 
     /// Converts a row with all its columns. Errors: as [`key`](Self::key).
     pub(super) fn row(&self, cells: &[Cell<'_>]) -> Result<Row> {
+        let mut losses = Losses::new();
         let field = |attribute: &Attribute| match cells[attribute.column] {
             Cell::Null => Ok(Field::Absent),
             Cell::Unchanged => Ok(Field::Unchanged),
             Cell::Text(bytes) => {
                 let text = self.charset.decode(bytes);
                 self.check_text(attribute.column, &text)?;
-                match attribute.kind.convert(&text) {
+                let mut on_loss = |loss: Loss| {
+                    losses.insert((attribute.column, loss));
+                };
+                match attribute.kind.convert(&text, &mut on_loss) {
                     Ok(value) => Ok(value.map_or(Field::Absent, Field::Json)),
                     Err(problem) => Err(format!(
                         "`{}`: {problem}",
@@ -350,7 +354,11 @@ impl ColumnMap {
         let fields = parts
             .try_for_each(|(place, part)| self.check_text(place, part))
             .and_then(|()| self.attributes.iter().map(field).collect());
-        Ok(Row { key, fields })
+        Ok(Row {
+            key,
+            fields,
+            losses,
+        })
     }
 
     fn list(&self, n_columns: usize) -> String {

@@ -4,12 +4,11 @@ use super::changes::{Batch, Field, Key};
 use super::mapping::{Attribute, ColumnMap};
 use super::plan::Plan;
 use super::postgres::Table;
+use super::values::{FLOAT_DIGITS_MAX, Loss, significant_digits};
 use crate::types::limits::FILTERABLE_VALUE_BYTES_MAX;
 
 /// The tables that a note on inheritance names.
 const CHILDREN_MAX: usize = 10;
-/// The significant digits that a float always keeps.
-const FLOAT_DIGITS_MAX: usize = 15;
 
 pub(super) const HIDDEN_ID: &str = "the column `id` is no attribute, and a document's id above 64 bytes ends in a hash, so a result may not lead back to its row: \
     pass --rename id=NAME to keep the column";
@@ -87,6 +86,20 @@ pub(super) fn rounded_numbers(mapping: &ColumnMap, batch: &Batch) -> Vec<String>
 }
 
 fn is_rounded(number: &str) -> bool {
-    let digits = number.trim_matches(|letter| !('1'..='9').contains(&letter));
-    digits.bytes().filter(u8::is_ascii_digit).count() > FLOAT_DIGITS_MAX
+    significant_digits(number).count() > FLOAT_DIGITS_MAX
+}
+
+/// A note for each column of which a batch has a number that is not finite, or one in JSON that is rounded.
+pub(super) fn lost_numbers(mapping: &ColumnMap, batch: &Batch) -> Vec<String> {
+    let note = |&(place, loss): &(usize, Loss)| {
+        let number = match loss {
+            Loss::NonFiniteNumber => {
+                "NaN or an infinite number, which is stored as a missing value"
+            }
+            Loss::RoundedJsonNumber => "a number in its JSON that is rounded to 64 bits",
+        };
+        let name = &mapping.columns[place].name;
+        format!("the column `{name}` has {number}: pass --as-string {name} to keep it")
+    };
+    batch.losses.iter().map(note).collect()
 }

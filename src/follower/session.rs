@@ -218,7 +218,11 @@ impl Session<'_> {
             if rows.any(|(key, version)| version.is_some() && mapping.hides_key(key)) {
                 follower.say_once(notes::HIDDEN_ID.to_owned());
             }
-            for note in notes::rounded_numbers(mapping, batch) {
+            let rounded = notes::rounded_numbers(mapping, batch);
+            for note in rounded
+                .into_iter()
+                .chain(notes::lost_numbers(mapping, batch))
+            {
                 follower.say_once(note);
             }
             for (place, key) in &long_texts {

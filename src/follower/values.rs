@@ -10,9 +10,23 @@ use elacsym_core::rows::{json, vectors};
 const INTEGER_DIGITS_MAX: i32 = 18;
 /// The dimensions of an array in PostgreSQL.
 const ARRAY_DEPTH_MAX: usize = 6;
+/// The least and the greatest time that requests and the clients' own types can hold, which stand for the infinities.
+const EARLIEST_TIME: &str = "0001-01-01T00:00:00.000Z";
+const LATEST_TIME: &str = "9999-12-31T23:59:59.999Z";
+/// The significant digits that a float always keeps.
+pub(super) const FLOAT_DIGITS_MAX: usize = 15;
 
 /// A value, or why it cannot be stored.
 pub(super) type Conversion<T> = Result<T, String>;
+
+/// A part of a value that its conversion does not keep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    /// NaN or an infinity.
+    NonFiniteNumber,
+    /// A number in JSON that 64 bits cannot hold.
+    RoundedJsonNumber,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Element {
@@ -74,10 +88,11 @@ impl Element {
         }
     }
 
-    /// `None` for what is no number or no time, such as an infinity.
-    fn convert(self, text: &str) -> Conversion<Option<String>> {
+    /// `None` for a number that is not finite, and for the null of JSON.
+    fn convert(self, text: &str, on_loss: &mut dyn FnMut(Loss)) -> Conversion<Option<String>> {
         Ok(Some(match self {
             Self::Int | Self::Float if matches!(text, "NaN" | "Infinity" | "-Infinity") => {
+                on_loss(Loss::NonFiniteNumber);
                 return Ok(None);
             }
             Self::Float if !text.parse().is_ok_and(f64::is_finite) => {
@@ -85,7 +100,8 @@ impl Element {
             }
             Self::Int | Self::Float => text.to_owned(),
             Self::Bool => (text == "t").to_string(),
-            Self::Time if text.ends_with("infinity") => return Ok(None),
+            Self::Time if text == "-infinity" => quote(EARLIEST_TIME),
+            Self::Time if text == "infinity" => quote(LATEST_TIME),
             Self::Time => time(text).ok_or_else(|| {
                 format!("expected a year from 1 to 9999, found `{text}`: use --as-string")
             })?,
@@ -97,12 +113,41 @@ impl Element {
                 if value.is_null() {
                     return Ok(None);
                 }
+                if has_rounded_number(text) {
+                    on_loss(Loss::RoundedJsonNumber);
+                }
                 json::text(&value)
                     .map_err(|error| error.message().to_owned())?
                     .to_string()
             }
         }))
     }
+}
+
+/// The digits of a number, without its exponent and its outer zeros.
+pub(super) fn significant_digits(number: &str) -> impl Iterator<Item = u8> {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    let digits = mantissa.trim_matches(|letter: char| !('1'..='9').contains(&letter));
+    digits.bytes().filter(u8::is_ascii_digit)
+}
+
+/// Whether valid JSON has a number that is neither an integer of 64 bits nor comes back from a float.
+fn has_rounded_number(json: &str) -> bool {
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    let is_boundary = |letter: char| {
+        is_in_string ^= letter == '"' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        is_in_string || !matches!(letter, '0'..='9' | '.' | '-' | '+' | 'e' | 'E')
+    };
+    json.split(is_boundary).any(|number| {
+        number.len() > FLOAT_DIGITS_MAX
+            && number.parse::<i64>().is_err()
+            && number.parse::<u64>().is_err()
+            && number.parse::<f64>().is_ok_and(|float| {
+                !significant_digits(&format!("{float:e}")).eq(significant_digits(number))
+            })
+    })
 }
 
 /// A text in JSON.
@@ -196,7 +241,12 @@ fn sparse(text: &str) -> Option<String> {
 }
 
 /// Converts an array. Unless `is_nested`, it must have one dimension and no null.
-fn array(text: &str, element: Element, is_nested: bool) -> Conversion<String> {
+fn array(
+    text: &str,
+    element: Element,
+    is_nested: bool,
+    on_loss: &mut dyn FnMut(Loss),
+) -> Conversion<String> {
     // Bounds other than the usual ones come first, as in `[0:1]={1,2}`.
     let mut letters = text[text.find('{').unwrap_or(0)..].chars().peekable();
     let (mut output, mut depth) = (String::with_capacity(text.len()), 0);
@@ -236,7 +286,7 @@ fn array(text: &str, element: Element, is_nested: bool) -> Conversion<String> {
         match if is_null {
             None
         } else {
-            element.convert(&item)?
+            element.convert(&item, on_loss)?
         } {
             Some(value) => output.push_str(&value),
             None if is_nested => output.push_str("null"),
@@ -297,7 +347,11 @@ impl Kind {
     }
 
     /// A value as JSON; `None` if the attribute is absent.
-    pub(super) fn convert(self, text: &str) -> Conversion<Option<String>> {
+    pub(super) fn convert(
+        self,
+        text: &str,
+        on_loss: &mut dyn FnMut(Loss),
+    ) -> Conversion<Option<String>> {
         let n_bytes = if self == Self::Bytes {
             text.len() / 2
         } else {
@@ -310,9 +364,9 @@ impl Kind {
             ));
         }
         let value = match self {
-            Self::Single(element) => return element.convert(text),
-            Self::List(element) => Some(array(text, element, false)?),
-            Self::Nested(element) => Some(array(text, element, true)?),
+            Self::Single(element) => return element.convert(text, on_loss),
+            Self::List(element) => Some(array(text, element, false, on_loss)?),
+            Self::Nested(element) => Some(array(text, element, true, on_loss)?),
             Self::Bytes => bytes(text),
             Self::Vector { .. } => vector(text),
             Self::Numbers => Some(text.to_owned()),
@@ -391,13 +445,16 @@ impl Kind {
 mod tests {
     use super::Element::*;
     use super::Kind::*;
+    use super::Loss::*;
     use serde_json::{Value, json};
 
     #[test]
     fn vector_is_compared_with_the_numbers_that_a_query_returns() {
         for (stored_type, is_half) in [("[2]f32", false), ("[2]f16", true)] {
             let kind = Vector { dims: 2, is_half };
-            let text = kind.convert("[0.099975586,-2]").expect("a vector");
+            let text = kind
+                .convert("[0.099975586,-2]", &mut |_| {})
+                .expect("a vector");
             let expected: Value = text.expect("a value").parse().expect("JSON");
             for (found, is_same) in [
                 (json!([0.099_975_586, -2.0]), true),
@@ -432,7 +489,16 @@ mod tests {
                 "1969-12-31",
                 Some(r#""1969-12-31T00:00:00.000Z""#),
             ),
-            (Single(Time), "-infinity", None),
+            (
+                Single(Time),
+                "-infinity",
+                Some(r#""0001-01-01T00:00:00.000Z""#),
+            ),
+            (
+                List(Time),
+                "{infinity}",
+                Some(r#"["9999-12-31T23:59:59.999Z"]"#),
+            ),
             (Single(Int), "NaN", None),
             (Single(Json), r#"{"a": 1, "a": 2}"#, Some(r#"{"a":2}"#)),
             (
@@ -453,10 +519,36 @@ mod tests {
             (Sparse, "{1:0.5,30:-2}/30", Some(r#"{"0":0.5,"29":-2.0}"#)),
         ] {
             assert_eq!(
-                kind.convert(text),
+                kind.convert(text, &mut |_| {}),
                 Ok(expected.map(str::to_owned)),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn conversion_tells_of_the_numbers_that_it_does_not_keep() {
+        let kept = r#"[0.30000000000000004, 18446744073709551615, 1.50000000000000000000, "\"0.12345678901234567890"]"#;
+        for (kind, text, expected) in [
+            (Single(Float), "-Infinity", Some(NonFiniteNumber)),
+            (Nested(Int), "{1,NaN}", Some(NonFiniteNumber)),
+            (Single(Text), "NaN", None),
+            (Single(Json), kept, None),
+            (
+                Single(Json),
+                r#"{"\\": 18446744073709551617}"#,
+                Some(RoundedJsonNumber),
+            ),
+            (
+                Nested(Json),
+                r#"{"{\"a\": 0.12345678901234567890}"}"#,
+                Some(RoundedJsonNumber),
+            ),
+        ] {
+            let mut found = None;
+            kind.convert(text, &mut |loss| found = Some(loss))
+                .expect(text);
+            assert_eq!(found, expected, "{text}");
         }
     }
 
@@ -471,7 +563,9 @@ mod tests {
             (List(Int), "{{1},{2}}", "--as-json"),
         ] {
             assert!(
-                kind.convert(text).expect_err(text).ends_with(flag),
+                kind.convert(text, &mut |_| {})
+                    .expect_err(text)
+                    .ends_with(flag),
                 "{text}"
             );
         }

@@ -192,3 +192,17 @@ def test_first_rounded_number_of_a_column_is_reported(rig):
         rig.sql(f"insert into items values ({id}, 1234567890.123456, 0)")
         assert id in rig.documents()
     assert follower.log.read_text().count("--as-string price") == 1
+
+
+@pytest.mark.quick
+def test_infinite_times_compare_as_in_postgres_and_lost_numbers_are_reported_once(rig):
+    rig.sql("create table items (id int primary key, valid_until timestamptz, ratio float8, details jsonb)")
+    rig.sql("insert into items values (1, 'infinity', 'NaN', '0.1'), (2, '-infinity', 'Infinity', '0.1')")
+    follower = rig.follow()
+    for operator, id in [("Gt", 1), ("Lt", 2)]:
+        assert rig.query(filters=["valid_until", operator, "2026-01-01"], limit=9)["rows"] == [{"id": id}]
+    assert "--as-string details" not in follower.log.read_text()
+    rig.sql("insert into items values (3, null, 'NaN', '[0.12345678901234567890]')")
+    assert 3 in rig.documents()
+    assert [follower.log.read_text().count(f"--as-string {name}") for name in ("ratio", "details")] == [1, 1]
+    rig.run("--verify")

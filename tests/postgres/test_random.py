@@ -90,7 +90,8 @@ def found_value(kind, value):
 def assert_equal(rig):
     kinds = dict(rig.sql("select column_name, udt_name from information_schema.columns where table_name = 'items'"))
     del kinds["id"]
-    names = ", ".join("nullif(moment, 'infinity')" if name == "moment" else name for name in kinds)
+    moment = "case when moment = 'infinity' then '9999-12-31 23:59:59.999+00' else moment end"
+    names = ", ".join(moment if name == "moment" else name for name in kinds)
     rows, documents = rig.sql(f"select id, {names} from items"), rig.documents()
     assert {id % 2**64 for id, *_ in rows} == set(documents)
     for id, *values in rows:
