@@ -116,6 +116,19 @@ impl Client {
         self.call(request, encode(&body)).await
     }
 
+    /// Like [`set_alias`](Self::set_alias), and lowers the namespace's quotas to those of the alias's present namespace.
+    pub async fn set_alias_keeping_quotas(
+        &self,
+        name: &NamespaceName,
+        namespace: &str,
+        if_namespace: Option<&str>,
+    ) -> Result<Alias> {
+        let request = Request::new(Method::PUT, format!("{ALIASES_PATH}/{name}"));
+        let body =
+            json!({"namespace": namespace, "if_namespace": if_namespace, "keep_quotas": true});
+        self.call(request, encode(&body)).await
+    }
+
     /// Deletes an alias, and leaves its namespace.
     pub async fn delete_alias(&self, name: &NamespaceName) -> Result<()> {
         let request = Request::new(Method::DELETE, format!("{ALIASES_PATH}/{name}"));

@@ -269,12 +269,18 @@ impl<'a> Replicas<'a> {
     }
 
     /// Lets the alias stand for a namespace, unless another follower has switched it meanwhile.
-    pub(super) async fn serve(&mut self, name: &NamespaceName) -> Result<()> {
+    pub(super) async fn serve(&mut self, name: &NamespaceName, keeps_quotas: bool) -> Result<()> {
         if self.served.as_ref() != Some(name) {
             let served = self.served.as_ref().map(NamespaceName::as_str);
-            self.client
-                .set_alias(self.alias, name.as_str(), served)
-                .await?;
+            if keeps_quotas {
+                self.client
+                    .set_alias_keeping_quotas(self.alias, name.as_str(), served)
+                    .await?;
+            } else {
+                self.client
+                    .set_alias(self.alias, name.as_str(), served)
+                    .await?;
+            }
             self.served = Some(name.clone());
         }
         Ok(())

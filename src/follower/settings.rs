@@ -73,7 +73,19 @@ fn changes(old: &Value, new: &Value) -> Option<Value> {
     (!fields.is_empty()).then_some(fields.into())
 }
 
-#[derive(Clone, Copy)]
+/// Whether `old` has each quota of `new`, and none of them is higher.
+fn is_as_strict(old: &Value, new: &Value) -> bool {
+    let mut quotas = new.as_object().into_iter().flatten();
+    quotas.all(|(name, limit)| {
+        limit.as_f64().is_none_or(|limit| {
+            old[name]
+                .as_f64()
+                .is_some_and(|old_limit| old_limit <= limit)
+        })
+    })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum SettingKind {
     Synonyms,
     Compaction,
@@ -119,30 +131,44 @@ impl SettingKind {
 }
 
 /// Gives a whole copy the settings of the served one, just before it takes that place. A setting that the server refuses is told, and
-/// does not hold up the table.
+/// does not hold up the table. Returns whether the key may not set the quotas, so that the switch of the alias has to lower them.
 pub(super) async fn hand_over(
     follower: &Follower<'_>,
     replicas: &Replicas<'_>,
     new: &Replica,
-) -> Result<()> {
+) -> Result<bool> {
     let Some(old) = replicas.served_replica() else {
-        return Ok(());
+        return Ok(false);
     };
+    let admin = &follower.client.admin();
+    let mut lacks_quotas = false;
     for setting in [
         SettingKind::Synonyms,
         SettingKind::Compaction,
         SettingKind::Distribution,
         SettingKind::Quotas,
     ] {
-        match setting.copy(&follower.client.admin(), old, new).await {
-            Err(error) if error.kind() != ErrorKind::Unavailable => follower.say(format_args!(
-                "`{}` lacks the {} of the old copy, so set them again: {}",
-                new.name(),
-                setting.name(),
-                error.message()
-            )),
-            outcome => outcome?,
+        let Err(error) = setting.copy(admin, old, new).await else {
+            continue;
+        };
+        if error.kind() == ErrorKind::Unavailable {
+            return Err(error);
         }
+        if setting == SettingKind::Quotas && error.kind() == ErrorKind::Unauthenticated {
+            lacks_quotas = true;
+            if is_as_strict(
+                &setting.read(admin, old).await?,
+                &setting.read(admin, new).await?,
+            ) {
+                continue;
+            }
+        }
+        follower.say(format_args!(
+            "`{}` lacks the {} of the old copy, so set them again: {}",
+            new.name(),
+            setting.name(),
+            error.message()
+        ));
     }
-    Ok(())
+    Ok(lacks_quotas)
 }

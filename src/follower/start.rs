@@ -228,8 +228,8 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
         }
     };
     let handover = settings::hand_over(follower, &replicas, &session.replica);
-    patiently(follower, &mut session.source.database, handover).await?;
-    replicas.serve(session.replica.name()).await?;
+    let lacks_quotas = patiently(follower, &mut session.source.database, handover).await?;
+    replicas.serve(session.replica.name(), lacks_quotas).await?;
     Box::pin(session.stream(&mut replicas)).await
 }
 

@@ -125,6 +125,7 @@ pub(super) async fn change(caller: &Caller, request: &Field<'_>) -> Result<Value
                     name: name.clone(),
                     namespace: target.clone(),
                     if_namespace: None,
+                    keeps_quotas: false,
                 })
                 .await?;
         }

@@ -171,15 +171,18 @@ def test_first_start_is_refused_while_it_could_stop_the_application(rig):
 
 
 @pytest.mark.quick
-def test_new_copy_has_the_quotas_of_the_old_one(rig):
+@pytest.mark.parametrize("is_operator", [True, False])
+def test_new_copy_has_the_quotas_of_the_old_one(rig, is_operator):
     rig.sql(TABLE)
-    rig.follow()
+    flags = [] if is_operator else [f"--api-key={rig.require_key('admin')}"]
+    follower = rig.follow(*flags)
     rig.documents()
     old = rig.copy_name()
     rig.send("PUT", f"/v1/admin/namespaces/{old}/quotas", {"max_results_per_query": 2})
     rig.sql("alter table items add column extra int default 7")
     eventually(lambda: rig.copy_name() != old)
     rig.server.post("/v2/namespaces/items/query", {"rank_by": ["id", "asc"], "limit": 3}, status=429)
+    assert "lacks the quotas" not in follower.log.read_text()
 
 
 @pytest.mark.quick

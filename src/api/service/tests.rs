@@ -172,7 +172,7 @@ fn cases() -> Vec<Case> {
             }.boxed() },
         caller!(Stranger, Nothing, aliases(page())),
         caller!(Stranger, Nothing, alias(&name("live"))),
-        caller!(Admin, ReadOnly, put_alias(AliasChange { name: name("acme"), namespace: name("acme"), if_namespace: None })),
+        caller!(Admin, ReadOnly, put_alias(AliasChange { name: name("acme"), namespace: name("acme"), if_namespace: None, keeps_quotas: false })),
         caller!(Admin, Nothing, delete_alias(&name("acme"))),
         tenant!(Restricted, Suspension, query(&mut all_rows().request), debug),
         tenant!(Restricted, Suspension, query_in_place(&mut all_rows().request), debug),

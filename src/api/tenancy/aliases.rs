@@ -20,6 +20,8 @@ pub struct AliasChange {
     pub namespace: NamespaceName,
     /// The namespace that it must stand for until now.
     pub if_namespace: Option<NamespaceName>,
+    /// Whether the namespace first gets those quotas of the alias's present namespace that are lower than its own.
+    pub keeps_quotas: bool,
 }
 
 impl Tenancy {
@@ -53,6 +55,11 @@ impl Tenancy {
                 check_earlier(&old_target)?;
                 self.check_switch(principal, &old_target, namespace, &schema)
                     .await?;
+                if change.keeps_quotas {
+                    check_condition(change, Some(&old_target))?;
+                    self.carry_over_quotas(actor, &old_target, namespace)
+                        .await?;
+                }
             }
         }
         let put = |directory: &Directory, _| {
@@ -78,6 +85,24 @@ impl Tenancy {
             self.settle_new_alias(actor, name).await?;
         }
         Ok(earlier_target)
+    }
+
+    /// Lowers the quotas of the new namespace of an alias to those of the old one. No quota rises, so this needs no operator.
+    async fn carry_over_quotas(
+        &self,
+        actor: &str,
+        old_target: &NamespaceName,
+        new_target: &NamespaceName,
+    ) -> Result<()> {
+        let Some(earlier) = existing(self.tenant(old_target).await)? else {
+            return Ok(());
+        };
+        let own_quotas = self.tenant(new_target).await?.quotas;
+        if own_quotas.stricter(earlier.quotas) != own_quotas {
+            self.set_quotas(actor, new_target, |quotas| quotas.stricter(earlier.quotas))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Removes an alias, unless `check_target` refuses its namespace. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`.

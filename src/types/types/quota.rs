@@ -137,6 +137,34 @@ impl Quotas {
             .reduce(f64::max)
     }
 
+    /// The lower of each pair of quotas.
+    #[must_use]
+    pub fn stricter(self, other: Self) -> Self {
+        fn lower<T: PartialOrd>(first: Option<T>, second: Option<T>) -> Option<T> {
+            first
+                .into_iter()
+                .chain(second)
+                .reduce(|first, second| if second < first { second } else { first })
+        }
+        Self {
+            max_vectors: lower(self.max_vectors, other.max_vectors),
+            max_storage_bytes: lower(self.max_storage_bytes, other.max_storage_bytes),
+            max_requests_per_second: lower(
+                self.max_requests_per_second,
+                other.max_requests_per_second,
+            ),
+            max_concurrent_queries: lower(
+                self.max_concurrent_queries,
+                other.max_concurrent_queries,
+            ),
+            max_dimension: lower(self.max_dimension, other.max_dimension),
+            max_results_per_query: lower(self.max_results_per_query, other.max_results_per_query),
+            max_batch_size: lower(self.max_batch_size, other.max_batch_size),
+            max_query_cost: lower(self.max_query_cost, other.max_query_cost),
+            max_tokens_per_hour: lower(self.max_tokens_per_hour, other.max_tokens_per_hour),
+        }
+    }
+
     /// Whether a quota limits the size of the namespace.
     pub fn limits_size(&self) -> bool {
         self.max_vectors.is_some() || self.max_storage_bytes.is_some()

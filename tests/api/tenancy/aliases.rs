@@ -33,6 +33,35 @@ fn also_in(names: &[&str]) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
+async fn switch_that_keeps_quotas_lowers_those_of_the_new_namespace_and_raises_none() {
+    let server = Server::new().await;
+    for (name, quotas) in [
+        (
+            "v1",
+            json!({"max_results_per_query": 2, "max_batch_size": 50}),
+        ),
+        ("v2", json!({"max_batch_size": 5, "max_vectors": 9})),
+    ] {
+        server.fill(name, 0..3).await;
+        server.set_quotas(name, quotas).await;
+    }
+    let owner = server.scoped("owner", "admin", &["live", "v*"]).await;
+    server.point(&owner, "v1").await.ok();
+    for (earlier, status, max_results) in [("v3", 409, Value::Null), ("v1", 200, json!(2))] {
+        let body = json!({"namespace": "v2", "if_namespace": earlier, "keep_quotas": true});
+        assert_eq!(server.call(&owner, "PUT", LIVE, body).await.status, status);
+        let tenant = server
+            .admin("GET", &format!("{TENANTS}/v2"), Value::Null)
+            .await;
+        assert_eq!(tenant["quotas"]["max_results_per_query"], max_results);
+        assert_includes(
+            &tenant["quotas"],
+            json!({"max_batch_size": 5, "max_vectors": 9}),
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn switch_under_load_fails_no_request_and_mixes_no_result_on_any_server() {
     const VERSIONS: u64 = 20;
     let mut first = Server::with_rig(slow_rig(), |_| {}).await;

@@ -17,6 +17,8 @@ object! {
         namespace: Option<String>,
         /// Refuses the change unless the alias stands for this namespace.
         if_namespace: Option<String>,
+        /// Whether to lower the quotas of `namespace` to those of the namespace that the alias stands for until now.
+        keep_quotas: Option<bool>,
     }
 }
 
@@ -36,6 +38,7 @@ pub fn parse_alias(name: &str, body: &[u8], meter: &Meter) -> Result<AliasChange
             .if_namespace
             .map(|text| parse("`if_namespace`", &text))
             .transpose()?,
+        keeps_quotas: request.keep_quotas.unwrap_or(false),
     })
 }
 

@@ -175,6 +175,7 @@ pub(in crate::grpc) async fn put_alias(mut call: Call) -> Result<Reply> {
             .as_deref()
             .map(NamespaceName::parse)
             .transpose()?,
+        keeps_quotas: false,
     };
     call.reply::<proto::Alias>(to_message(call.caller.put_alias(change).await?)?)
 }
