@@ -22,7 +22,7 @@ LOADED_ROWS = 20_000
 FIRST_LOADED_ROW = 1_000_000_000
 PAGE_ROWS = 10_000
 HEAD = ["limit MiB", "peak MiB", "rows written", "rows loaded", "pages exported", "exact searches", "retries"]
-HEAD += ["p50 of queries, ms", "p99", "failed", "waits for room", "lost rows"]
+HEAD += ["p50 of queries, ms", "p99", "failed", "longest write, s", "waits for room", "lost rows"]
 
 
 @dataclass(frozen=True)
@@ -39,6 +39,8 @@ class Outcome:
     p50_ms: float
     p99_ms: float
     n_failed: int
+    # With its retries.
+    longest_write_seconds: float
     n_waits: int
     n_lost_rows: int
 
@@ -121,6 +123,7 @@ def measure_limit(deployment: Deployment, limit_mib: int, seconds: float) -> Out
         p50_ms=p50,
         p99_ms=p99,
         n_failed=sum(not sample.reply.is_success for sample in queries.samples),
+        longest_write_seconds=max(written.request_seconds),
         n_waits=n_waits,
         n_lost_rows=n_lost_rows,
     )

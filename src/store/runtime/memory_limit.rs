@@ -50,7 +50,7 @@ pub trait ShrinkableCache: Send + Sync {
 pub(super) struct Claim {
     bytes: u64,
     since_ms: u64,
-    /// False while its owner waits. Later owners then wait behind it, or a stream of smaller ones would take all room that comes free.
+    /// False while its owner waits. Later large work then waits behind it, or a stream of it would take all room that comes free.
     is_granted: bool,
 }
 
@@ -154,13 +154,13 @@ pub fn enforce(
         .map_err(|_| Error::internal("the process has a memory limit already"))
 }
 
-/// Admits a large reservation if the process has room for it. Errors: `Unavailable` with a retry delay.
-pub(super) fn try_claim(bytes: u64) -> Result<Option<Arc<Claim>>> {
+/// Admits a large reservation of a caller that holds `held_bytes`, if the process has room for it. Errors: `Unavailable` with a retry delay.
+pub(super) fn try_claim(bytes: u64, held_bytes: u64) -> Result<Option<Arc<Claim>>> {
     let Some((limit, watcher)) = PROCESS_LIMIT.get() else {
         return Ok(None);
     };
     // The work is under way, and so goes ahead of all that waits.
-    let claim = limit.try_claim(bytes, watcher, Place::First);
+    let claim = limit.try_claim(bytes, held_bytes, watcher, Place::First);
     claim.map(Some).ok_or_else(|| limit.refusal())
 }
 
@@ -173,7 +173,7 @@ pub(super) async fn claim(bytes: u64, wait_ms: u64) -> Result<Option<Arc<Claim>>
     let mut waiting_claim = None;
     loop {
         let place = waiting_claim.as_ref().map_or(Place::Last, Place::Of);
-        if let Some(claim) = limit.try_claim(bytes, watcher, place) {
+        if let Some(claim) = limit.try_claim(bytes, 0, watcher, place) {
             return Ok(Some(claim));
         }
         if limit.clock.monotonic_ms() >= deadline_ms {
@@ -240,13 +240,25 @@ impl MemoryLimit {
         }
     }
 
-    fn try_claim(&self, bytes: u64, watcher: &Thread, place: Place<'_>) -> Option<Arc<Claim>> {
+    fn try_claim(
+        &self,
+        bytes: u64,
+        held_bytes: u64,
+        watcher: &Thread,
+        place: Place<'_>,
+    ) -> Option<Arc<Claim>> {
+        let is_small = policy::is_small_work(bytes + held_bytes, self.limit_bytes);
+        // Behind large work that waits for a job to end, small work would wait as long.
+        let place = if is_small { Place::First } else { place };
         let resident_bytes = memory::resident_bytes().unwrap_or_default();
         let mut claims = self.claims.lock();
         let mut usage = self.usage_with(resident_bytes, &mut claims, place);
         usage.claimed_bytes += policy::counted_bytes(bytes, self.limit_bytes);
         if usage.excess_bytes() > 0 {
             watcher.unpark();
+        }
+        if is_small {
+            usage = usage.for_small_work();
         }
         usage
             .has_room()

@@ -310,7 +310,7 @@ impl MemoryBudget {
     pub fn try_reserve(&self, bytes: u64, held_bytes: u64) -> Result<Permit> {
         let mut permit = self.try_take(bytes, held_bytes)?;
         if bytes + held_bytes >= self.large_bytes {
-            let claim = memory_limit::try_claim(bytes)?;
+            let claim = memory_limit::try_claim(bytes, held_bytes)?;
             // A holder that grows allocates each step at once.
             if held_bytes == 0 {
                 permit.claim = claim;

@@ -17,6 +17,11 @@ const CACHE_STEP_DIVISOR: u64 = 64;
 const FREE_JOBS_DIVISOR: u64 = 16;
 /// Background jobs count as no more than so many sixteenths, so that budgets which are set too high do not shut requests out.
 const JOBS_MAX_SIXTEENTHS: u64 = 7;
+/// Work of up to this fraction of the limit is small, such as an ordinary write or a step of a query.
+const SMALL_WORK_DIVISOR: u64 = 32;
+/// Small work leaves the jobs only so many sixteenths. Much of what they claim is resident already, and an index build keeps its
+/// claim for minutes, during which the server must stay useful.
+const JOBS_MAX_SIXTEENTHS_FOR_SMALL_WORK: u64 = 3;
 /// A reservation counts as no more than this fraction of the limit, since many are generous estimates.
 const CLAIM_MAX_DIVISOR: u64 = 4;
 /// The growth of a process that the pauses between two looks allow for.
@@ -29,6 +34,11 @@ pub(super) const ALLOWANCE_BYTES_MIN: u64 = 64 << 20;
 /// The size with which a reservation counts.
 pub(super) fn counted_bytes(reserved_bytes: u64, limit_bytes: u64) -> u64 {
     reserved_bytes.min(limit_bytes / CLAIM_MAX_DIVISOR)
+}
+
+/// Whether work that takes `total_bytes` in all goes ahead of larger work, and of part of the claims of background jobs.
+pub(super) fn is_small_work(total_bytes: u64, limit_bytes: u64) -> bool {
+    total_bytes <= limit_bytes / SMALL_WORK_DIVISOR
 }
 
 /// A measurement of the memory of the process.
@@ -53,6 +63,14 @@ impl Usage {
         let job_bytes = self.job_bytes.min(self.sixteenths(JOBS_MAX_SIXTEENTHS));
         let free_job_bytes = self.limit_bytes / FREE_JOBS_DIVISOR;
         self.resident_bytes + self.claimed_bytes + job_bytes.saturating_sub(free_job_bytes)
+    }
+
+    /// The usage by which small work is admitted.
+    pub(super) fn for_small_work(self) -> Self {
+        let job_bytes = self
+            .job_bytes
+            .min(self.sixteenths(JOBS_MAX_SIXTEENTHS_FOR_SMALL_WORK));
+        Self { job_bytes, ..self }
     }
 
     fn cache_min_bytes(self) -> u64 {
@@ -172,6 +190,17 @@ mod tests {
             let peak_mib = admitted.max().expect("an idle server has room") + 128 + 50 + job_mib;
             assert!((832..=896).contains(&peak_mib), "{job_mib}: {peak_mib}");
         }
+    }
+
+    #[test]
+    fn small_work_has_room_beside_all_jobs_until_the_memory_is_really_in_use() {
+        let beside_jobs = |work_mib| Usage {
+            job_bytes: 448 * MIB,
+            ..usage(work_mib, 128, 16)
+        };
+        assert!(!beside_jobs(500).has_room());
+        assert!(beside_jobs(500).for_small_work().has_room());
+        assert!(!beside_jobs(600).for_small_work().has_room());
     }
 
     #[test]
