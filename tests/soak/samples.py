@@ -1,5 +1,6 @@
 """The figures of a soak over time: in a file as they are taken, and in a table by quarter."""
 
+import contextlib
 import json
 import math
 import os
@@ -13,15 +14,29 @@ from growth import TOLERANCES, grows, quarters
 N_WINDOWS = 32
 
 
-def process_figures(process):
+def count_connections(folder, port):
+    """Counts the open files of a process, and those among them that are connections to a port."""
+    targets = []
+    for descriptor in (folder / "fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            targets.append(os.readlink(descriptor))
+    sockets = [line.split() for line in (folder / "net" / "tcp").read_text().splitlines()[1:]]
+    to_port = {f"socket:[{fields[9]}]" for fields in sockets if int(fields[2].split(":")[1], 16) == port}
+    return len(targets), sum(target in to_port for target in targets)
+
+
+def process_figures(process, store_port=None):
     folder = Path(f"/proc/{process.pid}")
+    n_files, n_store_connections = count_connections(folder, store_port)
     status = dict(line.split(":", 1) for line in (folder / "status").read_text().splitlines())
     user_ticks, system_ticks = (folder / "stat").read_text().rsplit(")", 1)[1].split()[11:13]
     return {
         "memory MiB": int(status["VmRSS"].split()[0]) / 1_024,
         # Without the pages of the binary, which tells a leak from code that runs for the first time.
         "anonymous MiB": int(status["RssAnon"].split()[0]) / 1_024,
-        "open files": len(os.listdir(folder / "fd")),
+        "open files": n_files - n_store_connections,
+        # A pool keeps those of the last burst for a while, so they are bounded and not compared.
+        "store connections": n_store_connections,
         "threads": int(status["Threads"]),
         "CPU s": (int(user_ticks) + int(system_ticks)) / os.sysconf("SC_CLK_TCK"),
     }

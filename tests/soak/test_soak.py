@@ -23,18 +23,22 @@ QUIET_SLOTS_MAX = N_QUIET_NAMESPACES * 448
 # From a run of an hour, this exceeds the five minutes for which a server trusts that no block was deleted. In a shorter
 # run, only the main log is truncated, which every server reads all the time.
 LOG_GRACE_SECONDS = min(SECONDS / 10, 360)
+# Background jobs delete up to 64 objects at once, beside the requests of queries and writes.
+STORE_CONNECTIONS_MAX = 96
 SAMPLE_SECONDS = min(10, SECONDS / 100)
 # A query that has not ended so long after its window is missing from that window's p99.
 WINDOW_DELAY_SECONDS = 30
 
 
 def watch(load, servers, bucket, census, samples):
+    store_port = int(bucket.address.rsplit(":", 1)[1])
     while load.seconds() < SECONDS:
         second = load.seconds()
         for number, server in enumerate(servers, 1):
             assert server.process.poll() is None, f"server {number} has ended: {server.log()[-2_000:]}"
             cache_bytes = totals([server], CACHES).total()
-            figures = process_figures(server.process) | {"caches MiB": cache_bytes / 2**20}
+            figures = process_figures(server.process, store_port) | {"caches MiB": cache_bytes / 2**20}
+            assert figures["store connections"] <= STORE_CONNECTIONS_MAX
             samples.add(second, f"server {number}", figures)
         samples.add(second, "MinIO", {"CPU s": process_figures(bucket.process)["CPU s"]})
         samples.add(second, "test", {"CPU s": time.process_time()})
