@@ -158,7 +158,16 @@ impl Namespace {
             .map(drop)
     }
 
-    /// Restores the namespace that was last deleted under this name.
+    /// Deletes the namespace, so that no undelete restores it.
+    pub async fn purge(&self) -> Result<()> {
+        let request = Request {
+            parameters: vec![("purge".into(), "true".into())],
+            ..self.v2(Method::DELETE, "")
+        };
+        self.ask::<Value>(request).await.map(drop)
+    }
+
+    /// Restores the namespace that was last deleted under this name, and not purged.
     pub async fn undelete(&self) -> Result<()> {
         self.ask::<Value>(self.v1(Method::POST, "/undelete"))
             .await

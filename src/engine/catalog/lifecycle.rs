@@ -312,7 +312,7 @@ pub(super) fn exists_error(name: &NamespaceName) -> Error {
 /// The error of an undelete. A write after a mistaken deletion is the usual cause.
 fn name_in_use_error(name: &NamespaceName) -> Error {
     let message = format!(
-        "namespace `{name}` already exists: to restore an earlier one, stop its writers, delete the present one with `?purge=true`, \
+        "namespace `{name}` already exists: to restore an earlier one, stop its writers, delete the present one with `?purge=true` or `--purge`, \
          then undelete"
     );
     conflict_error(name, message)

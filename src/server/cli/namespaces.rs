@@ -41,6 +41,9 @@ enum NsCommand {
         #[command(flatten)]
         target: TargetArgs,
         namespace: String,
+        /// Delete it permanently, so that `undelete` restores the namespace that had the name before
+        #[arg(long)]
+        purge: bool,
     },
     /// Restore the most recently deleted namespace with this name
     Undelete {
@@ -78,6 +81,14 @@ async fn run(client: &Client, command: &NsCommand) -> Result<()> {
         NsCommand::Branch { source, branch, .. } => {
             let n_rows = open(branch)?.branch_from(source).await?.rows_affected;
             println!("branched `{branch}` from `{source}`: {n_rows} rows");
+        }
+        NsCommand::Delete {
+            namespace,
+            purge: true,
+            ..
+        } => {
+            open(namespace)?.purge().await?;
+            println!("deleted `{namespace}` permanently");
         }
         NsCommand::Delete { namespace, .. } => {
             open(namespace)?.delete().await?;

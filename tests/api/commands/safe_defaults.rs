@@ -89,6 +89,19 @@ fn command_that_is_given_only_the_bucket_keeps_what_a_server_has_promised() {
 }
 
 #[test]
+fn deleted_namespace_comes_back_once_the_stray_one_of_its_name_is_purged() {
+    let dir = folder(&[("real.csv", b"id\n1\n2\n3\n"), ("stray.csv", b"id\n9\n")]);
+    let dir = dir.path();
+    assert!(import(dir, "real.csv").0);
+    done(dir, &["ns", "delete", "t"]);
+    assert!(import(dir, "stray.csv").0);
+    expect(dir, "ns undelete t", false, &["--purge"]);
+    expect(dir, "ns delete t --purge", true, &["permanently"]);
+    expect(dir, "ns undelete t", true, &["restored"]);
+    assert_eq!(told(dir, "export t").1.matches("\"id\"").count(), 3);
+}
+
+#[test]
 fn restore_names_its_backup_and_does_not_choose_among_namespaces() {
     let dir = folder(&[("real.csv", b"id\n1\n2\n3\n"), ("stray.csv", b"id\n9\n")]);
     let dir = dir.path();
