@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use elacsym::error::Result;
 use elacsym::format::access::NamespaceLimit;
+use elacsym::format::live;
 use elacsym::format::record::{self, Genesis, Hint, Marker, NameRecord, Record, StoreRecord};
 use elacsym::format::segment::Footer;
 use elacsym::format::wal::{self, Slot};
@@ -44,6 +45,11 @@ pub(crate) const GOLDENS: &[Golden] = &[
         "store",
         || record::encode(&values::store()),
         |bytes| Ok(decode::<StoreRecord>("STORE", bytes)? == values::store()),
+    ),
+    enveloped(
+        "store-level",
+        || record::encode(&values::store().at_level(live::LEVEL)),
+        |bytes| Ok(decode::<StoreRecord>("STORE", bytes)? == values::store().at_level(live::LEVEL)),
     ),
     enveloped(
         "name",

@@ -34,6 +34,7 @@ pub(crate) fn store() -> StoreRecord {
     StoreRecord {
         store: NamespaceId(Uuid::from_u128(0xf81d_4fae_7dec_41d0_a765_00a0_c91e_6bf6)),
         conformance: 1,
+        level: None,
     }
 }
 

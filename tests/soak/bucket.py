@@ -71,7 +71,7 @@ class Census:
 
     def kind_of(self, key):
         parts = key.split("/")
-        if parts[0] == "dropped" or key.startswith("names/brief-"):
+        if parts[0] == "dropped" or key.startswith(("names/brief-", "live/brief-")):
             return "remains"
         if parts[0] != "ns":
             return "other objects"

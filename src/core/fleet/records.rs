@@ -4,6 +4,7 @@ use std::num::NonZeroU16;
 
 use serde::{Deserialize, Serialize};
 
+use crate::format::frame::UNRECORDED_LEVEL;
 use crate::lsm::entry::Id16;
 use crate::types::role::ServerRole;
 use crate::types::{NamespaceId, NamespaceName};
@@ -12,6 +13,8 @@ use crate::types::{NamespaceId, NamespaceName};
 pub const FLEET: &str = "fleet/";
 /// Prefix of the heartbeats.
 pub const SERVERS: &str = "fleet/servers/";
+/// The age, by the store's clock, at which a heartbeat or a place in a queue has expired, milliseconds.
+pub const HEARTBEAT_LIFE_MS: i64 = 150_000;
 /// Prefix of the empty markers of pinned namespaces.
 pub const PINNED: &str = "fleet/pinned/";
 /// Prefix of the empty markers of the servers that wait to commit.
@@ -23,6 +26,21 @@ pub const OPERATIONS: &str = "operations/";
 pub use crate::lsm::entry::Id16 as ServerId;
 
 /// A heartbeat. The contents never change while the process runs.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Heartbeat {
+    /// The server.
+    #[serde(flatten)]
+    pub server: ServerRecord,
+    /// The newest format level that it reads.
+    #[serde(default = "unrecorded_level")]
+    pub format_level: u16,
+}
+
+fn unrecorded_level() -> u16 {
+    UNRECORDED_LEVEL
+}
+
+/// The identity and the address of a server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerRecord {
     /// The id.

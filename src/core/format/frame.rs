@@ -12,7 +12,9 @@ pub const MAGIC: [u8; 8] = *b"ELACSYM\0";
 /// The base format level, readable by every version.
 pub const LEVEL: u16 = 1;
 /// The newest supported format level, written only for objects that require it.
-pub const NEWEST_LEVEL: u16 = 16;
+pub const NEWEST_LEVEL: u16 = 17;
+/// The newest format level of the builds that record no level in `STORE` and in their heartbeats.
+pub const UNRECORDED_LEVEL: u16 = 16;
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 64;
 /// Offset of the header's reserved bytes, which extend to the checksum.

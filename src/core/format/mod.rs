@@ -15,6 +15,7 @@ pub mod erasure;
 pub mod frame;
 pub mod iceberg;
 mod json;
+pub mod live;
 pub mod manifest;
 pub mod path;
 pub mod record;

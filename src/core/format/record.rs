@@ -23,6 +23,22 @@ pub struct StoreRecord {
     pub store: NamespaceId,
     /// Version of the conformance checks that the store has passed.
     pub conformance: u32,
+    /// The format level of the store, if it is above [`frame::UNRECORDED_LEVEL`]. No build that lacks this level starts on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<u16>,
+}
+
+impl StoreRecord {
+    /// The record of a store whose objects may have any level up to `format_level`.
+    pub fn at_level(self, format_level: u16) -> Self {
+        let level = (format_level > frame::UNRECORDED_LEVEL).then_some(format_level);
+        Self { level, ..self }
+    }
+
+    /// The newest level that the store's objects may have.
+    pub fn format_level(&self) -> u16 {
+        self.level.unwrap_or(frame::UNRECORDED_LEVEL)
+    }
 }
 
 /// A record in the history of a name.
@@ -164,6 +180,10 @@ pub trait Record: Serialize + DeserializeOwned {
 
 impl Record for StoreRecord {
     const KIND: ObjectKind = ObjectKind::Store;
+
+    fn level(&self) -> u16 {
+        self.level.unwrap_or(frame::LEVEL)
+    }
 }
 impl Record for NameRecord {
     const KIND: ObjectKind = ObjectKind::Name;

@@ -96,9 +96,10 @@ impl Catalog {
                 .saturating_add_unsigned(shared.options.gc.claim_grace_ms),
         );
         let (object, bytes) = (path::genesis(id), Bytes::from(record::encode(&genesis)));
-        future::try_join(
+        future::try_join3(
             shared.mark_dropped(id, Some(marked_at)),
             create_once(&*shared.bucket, &object, bytes),
+            name::mark_live(&*shared.bucket, &vacancy.name, vacancy.record),
         )
         .await?;
         Ok(Fork {

@@ -17,6 +17,7 @@ use super::name::{self, NameBinding, UNDELETE_DEPTH};
 use super::{Attempt, Catalog};
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::format::live;
 use crate::format::record::NameRecord;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
@@ -174,6 +175,12 @@ impl Catalog {
         self.shared.mark_dropped(id, marker_time).await?;
         let drop_record = NameRecord::Dropped { namespace: id };
         name::put_record(&*self.shared.bucket, name, next_record, drop_record).await?;
+        // A marker that stays only costs a listing some requests.
+        let _ = self
+            .shared
+            .bucket
+            .delete(&live::marker(name, next_record - 1))
+            .await;
         Ok(())
     }
 
@@ -209,6 +216,7 @@ impl Catalog {
             quotas.check_growth(Footprint::default(), footprint)?;
         }
         admit_creation(name, next_record, true).await?;
+        name::mark_live(bucket, name, next_record).await?;
         let restore_record = NameRecord::Restored { namespace: id };
         if let Ownership::Other(_) =
             name::put_record(bucket, name, next_record, restore_record).await?

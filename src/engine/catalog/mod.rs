@@ -6,7 +6,9 @@
 mod charge;
 mod clearing;
 mod fork;
+mod level;
 mod lifecycle;
+mod listing;
 pub(crate) mod name;
 mod opening;
 mod pager;
@@ -22,6 +24,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::Mutex as AsyncMutex;
 
+use self::listing::DeletedNames;
 use crate::error::{Code, Error, Result};
 use crate::namespace::{Namespace, NodeState};
 use crate::telemetry::metrics::usage::{Requests, Tally};
@@ -29,7 +32,8 @@ use crate::types::lock::{Mutex, RwLock};
 use crate::types::{NamespaceName, Timestamp};
 
 pub(crate) use self::charge::ModelCharge;
-pub use self::name::NamespacePage;
+pub use self::listing::NamespacePage;
+pub(crate) use self::listing::store_level;
 pub use self::pager::NamePager;
 pub use self::reap::ReapReport;
 pub(crate) use self::reap::{birth_name, read_genesis};
@@ -124,7 +128,7 @@ impl Catalog {
         start_after: Option<&NamespaceName>,
         limit: usize,
     ) -> Result<NamespacePage> {
-        pager::list_page(&self.shared, prefix, start_after, limit).await
+        pager::list_page(&self.shared, prefix, start_after, limit, DeletedNames::Skip).await
     }
 
     /// Begins a walk over the names with a prefix.

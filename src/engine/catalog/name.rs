@@ -6,28 +6,16 @@ use bytes::Bytes;
 
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
-use crate::format::corrupt;
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
+use crate::format::{corrupt, live};
 use crate::lsm::invariant;
 use crate::runtime::{FailPoint, failpoint};
 use crate::store::{Bucket, ListEntry, Ownership, StoreKind, create_once, read_verified};
 use crate::types::{NamespaceId, NamespaceName};
 
-/// Keys per list request.
-const KEYS_PER_REQUEST: usize = 1_000;
-
 /// The deletions of a name through which an undelete looks back.
 pub(crate) const UNDELETE_DEPTH: usize = 32;
-
-/// A page of namespace names.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NamespacePage {
-    /// Names in order.
-    pub names: Vec<NamespaceName>,
-    /// The name after which the next page starts; `None` on the last page.
-    pub next_after: Option<NamespaceName>,
-}
 
 /// The result of resolving a name.
 #[derive(Debug)]
@@ -290,66 +278,12 @@ pub(crate) async fn overwrite_record(
     Ok(bucket.put(key, bytes).await?)
 }
 
-/// Lists names whose newest record is odd, in order. Errors: `Unavailable`; `Corrupted` for a malformed key.
-pub(crate) async fn list(
+/// Creates the marker that must precede the binding record `record_number`. Errors: `Unavailable`.
+pub(super) async fn mark_live(
     bucket: &dyn Bucket,
-    prefix: &str,
-    start_after_name: Option<&NamespaceName>,
-    limit: usize,
-) -> Result<NamespacePage> {
-    let listed_prefix = format!("{}{prefix}", path::NAMES);
-    // Sorts after every record and the hint of that name.
-    let mut start_after = start_after_name.map(|name| format!("{}~~", path::name_prefix(name)));
-    let mut page = NamespacePage::default();
-    // The current name and its newest record so far. Its keys may span list requests.
-    let mut current_name: Option<(NamespaceName, u64)> = None;
-    loop {
-        let listing = bucket
-            .list(
-                &listed_prefix,
-                start_after.as_deref(),
-                Some(KEYS_PER_REQUEST),
-            )
-            .await?;
-        for object in &listing {
-            let (name, key) = path::parse_name_key(&object.key)?;
-            if current_name
-                .as_ref()
-                .is_none_or(|(last_name, _)| *last_name != name)
-            {
-                if page.push_if_live(current_name.take(), limit) {
-                    return Ok(page);
-                }
-                current_name = Some((name, 0));
-            }
-            if let (NameKey::Record(record_number), Some((_, newest_record))) =
-                (key, current_name.as_mut())
-            {
-                *newest_record = record_number;
-            }
-        }
-        if listing.len() < KEYS_PER_REQUEST {
-            page.push_if_live(current_name, limit);
-            return Ok(page);
-        }
-        start_after = listing.last().map(|object| object.key.clone());
-    }
-}
-
-impl NamespacePage {
-    /// Adds a fully listed name if it is live. Returns `true` if the page is full and more names follow.
-    fn push_if_live(&mut self, name: Option<(NamespaceName, u64)>, limit: usize) -> bool {
-        let Some((name, newest_record)) = name else {
-            return false;
-        };
-        if newest_record % 2 == 0 {
-            return false;
-        }
-        if self.names.len() >= limit {
-            self.next_after = self.names.last().cloned();
-            return true;
-        }
-        self.names.push(name);
-        false
-    }
+    name: &NamespaceName,
+    record_number: u64,
+) -> Result<()> {
+    let marker = live::marker(name, record_number);
+    Ok(bucket.put(&marker, Bytes::new()).await?)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{NamespacePage, name};
+use super::listing::{self, DeletedNames, NamespacePage};
 use crate::error::Result;
 use crate::namespace::NodeState;
 use crate::types::NamespaceName;
@@ -49,7 +49,14 @@ impl NamePager {
             return Ok(None);
         }
         let last_name = self.last_name.as_ref();
-        let page = list_page(&self.shared, &self.prefix, last_name, NAMES_PER_PAGE).await?;
+        let page = list_page(
+            &self.shared,
+            &self.prefix,
+            last_name,
+            NAMES_PER_PAGE,
+            DeletedNames::Walk,
+        )
+        .await?;
         self.has_ended = page.next_after.is_none();
         self.last_name = page.next_after;
         Ok(Some(page.names))
@@ -62,7 +69,8 @@ pub(super) async fn list_page(
     prefix: &str,
     start_after: Option<&NamespaceName>,
     limit: usize,
+    deleted_names: DeletedNames,
 ) -> Result<NamespacePage> {
-    let page = name::list(&*shared.bucket, prefix, start_after, limit).await;
-    shared.inspect_damage(page)
+    let page = listing::list(&*shared.bucket, prefix, start_after, limit, deleted_names).await;
+    shared.inspect_damage(page.map(NamespacePage::from))
 }

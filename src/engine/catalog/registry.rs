@@ -281,7 +281,9 @@ impl Catalog {
         let genesis = Genesis::new(name.to_string(), None, key.cloned());
         self.shared.keys.note(id, key);
         let bytes = Bytes::from(record::encode(&genesis));
-        create_once(bucket, &path::genesis(id), bytes).await?;
+        let genesis_key = path::genesis(id);
+        let birth = create_once(bucket, &genesis_key, bytes);
+        futures::future::try_join(birth, name::mark_live(bucket, name, record)).await?;
         let wal = self.shared.wal(id);
         let began_ms = self.shared.clock.monotonic_ms();
         let log = match key {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::ThreadSafe;
 use crate::boxed;
 use crate::catalog::Catalog;
-use crate::catalog::ReapReport;
+use crate::catalog::{ReapReport, store_level};
 use crate::error::{Error, Result};
 use crate::format::retention::RetentionPeriod;
 use crate::history::ErasureReport;
@@ -75,6 +75,20 @@ impl Admin {
     #[boxed]
     pub async fn set_retention(&self, period: RetentionPeriod, length_ms: u64) -> Result<()> {
         self.shared.set_retention(period, length_ms).await
+    }
+
+    /// The format level that the bucket records. Errors: `Unavailable`, `Corrupted`.
+    #[boxed]
+    pub async fn format_level(&self) -> Result<u16> {
+        store_level(&*self.shared.bucket).await
+    }
+
+    /// Raises the bucket to this node's format level, after which no older build starts on it. Returns the bucket's level.
+    ///
+    /// Errors: `InvalidRequest` while an older server runs; `Unavailable`; `Corrupted`.
+    #[boxed]
+    pub async fn raise_format_level(&self) -> Result<u16> {
+        self.catalog.raise_format_level().await
     }
 
     /// A time that both the store's clock and this node's have reached. Errors: `Unavailable`.

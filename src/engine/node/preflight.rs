@@ -34,7 +34,7 @@ impl Parts {
     #[boxed]
     pub async fn open(settings: &Settings) -> Result<Self> {
         let mut node_parts = Self::open_unchecked(settings).await?;
-        match check(&node_parts, &settings.storage).await? {
+        match check(&node_parts, &settings.storage, settings.wal.format_level).await? {
             StoreStatus::New => node_parts.is_new = true,
             StoreStatus::Writable => {}
             StoreStatus::Unwritable => drop(node_parts.add_gate()),
@@ -49,9 +49,10 @@ impl Parts {
     ) -> Result<(Self, BoxFuture<'static, Result<()>>)> {
         let unchecked = Self::open_unchecked(settings).await?;
         let (mut node_parts, storage) = (unchecked.clone(), settings.storage.clone());
+        let format_level = settings.wal.format_level;
         let gate = node_parts.add_gate();
         let check = async move {
-            if check(&unchecked, &storage).await? != StoreStatus::Unwritable {
+            if check(&unchecked, &storage, format_level).await? != StoreStatus::Unwritable {
                 gate.open();
             }
             Ok(())
@@ -79,8 +80,12 @@ enum StoreStatus {
     Unwritable,
 }
 
-/// Checks the store's conformance. Errors: `Unavailable` naming the store and the failed check.
-async fn check(node_parts: &Parts, storage: &StorageSettings) -> Result<StoreStatus> {
+/// Checks the store's conformance, and sets up a new store at `format_level`. Errors: `Unavailable` naming the store and the failed check.
+async fn check(
+    node_parts: &Parts,
+    storage: &StorageSettings,
+    format_level: u16,
+) -> Result<StoreStatus> {
     let bucket = &*node_parts.bucket;
     // In a directory, put-if-absent is `link(2)`, which works or fails but is never ignored.
     let needs_certificate = bucket.kind() == StoreKind::Http;
@@ -120,14 +125,19 @@ async fn check(node_parts: &Parts, storage: &StorageSettings) -> Result<StoreSta
         outcome => outcome?,
     }
     if !is_in_use {
-        // A new store has a record of its retention periods, in which nothing is promised yet.
-        for period in RetentionPeriod::ALL {
-            bucket.put(&period.marker(0), Bytes::new()).await?;
-        }
-        let record = StoreRecord {
+        let mut record = StoreRecord {
             store: NamespaceId(Uuid::from_u128(node_parts.entropy.next_u128())),
             conformance: CONFORMANCE_VERSION,
+            level: None,
         };
+        // A store with names has only lost this record, and nothing tells its level or its promises.
+        if bucket.list(path::NAMES, None, Some(1)).await?.is_empty() {
+            record = record.at_level(format_level);
+            // A new store has a record of its retention periods, in which nothing is promised yet.
+            for period in RetentionPeriod::ALL {
+                bucket.put(&period.marker(0), Bytes::new()).await?;
+            }
+        }
         // Another node may pass the same test at the same time: either record will do.
         create_once(bucket, path::STORE, Bytes::from(record::encode(&record))).await?;
     }

@@ -9,9 +9,11 @@ use super::{Fleet, Peer};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::fleet::records::{
-    FLEET, SERVERS, TURNS, parse_pinned_key, parse_server_key, server_key,
+    FLEET, HEARTBEAT_LIFE_MS, Heartbeat, SERVERS, TURNS, parse_pinned_key, parse_server_key,
+    server_key,
 };
 use crate::fleet::{ServerId, ServerRecord};
+use crate::format::frame::NEWEST_LEVEL;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::{GetOutcome, ListEntry};
 
@@ -21,8 +23,6 @@ const LONE_INTERVAL_MS: u64 = 60_000;
 /// The pause after a listing for a newcomer. Anyone can pose as one, so this bounds what that costs.
 const PAUSE_MS: u64 = 500;
 const TIMEOUT_MS: u64 = 5_000;
-/// The age, by the store's clock, at which a heartbeat or a place in a queue is deleted.
-const RETENTION_MS: i64 = 150_000;
 const RECORD_BYTES_MAX: u64 = 4 << 10;
 
 impl Fleet {
@@ -56,7 +56,10 @@ impl Fleet {
     #[boxed]
     pub(crate) async fn beat(&self) {
         let beat = async {
-            let record = serde_json::to_vec(&self.record);
+            let record = serde_json::to_vec(&Heartbeat {
+                server: self.record.clone(),
+                format_level: NEWEST_LEVEL,
+            });
             let record = record.map_err(|error| {
                 Error::internal("cannot encode the heartbeat").with_source(error)
             })?;
@@ -95,7 +98,7 @@ impl Fleet {
         let (expired, current): (Vec<ListEntry>, Vec<ListEntry>) =
             listing.into_iter().partition(|entry| {
                 (entry.key.starts_with(SERVERS) || entry.key.starts_with(TURNS))
-                    && now_ms - entry.last_modified.0 > RETENTION_MS
+                    && now_ms - entry.last_modified.0 > HEARTBEAT_LIFE_MS
             });
         *self.pinned_names.lock() = current
             .iter()

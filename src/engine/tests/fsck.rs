@@ -68,6 +68,7 @@ async fn flushed() -> (Arc<dyn Bucket>, Engine) {
     let record = StoreRecord {
         store: NamespaceId(uuid::Uuid::from_u128(1)),
         conformance: 1,
+        level: None,
     };
     let record = Bytes::from(record::encode(&record));
     bucket.put(path::STORE, record).await.expect("a put");

@@ -37,6 +37,7 @@ mod ids;
 mod index_build;
 mod json;
 mod large_runs;
+mod listing;
 mod live_masks;
 mod lives;
 mod marks;

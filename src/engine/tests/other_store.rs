@@ -13,6 +13,7 @@ async fn put_store_record(bucket: &Arc<dyn Bucket>, id: u128) {
     let bytes = record::encode(&StoreRecord {
         store: NamespaceId(uuid::Uuid::from_u128(id)),
         conformance: 1,
+        level: None,
     });
     bucket.put(path::STORE, bytes.into()).await.expect("a put");
 }

@@ -17,6 +17,7 @@ mod excerpts;
 mod export;
 #[cfg(feature = "postgres")]
 mod follow;
+mod format_level;
 mod fsck;
 mod gc;
 mod health;
@@ -113,6 +114,8 @@ enum Command {
     Gc(GcArgs),
     /// Print or change how long the bucket keeps history and deleted namespaces
     Retention(retention::RetentionArgs),
+    /// Print or raise the format level of the bucket, which decides the versions that can open it
+    FormatLevel(format_level::FormatLevelArgs),
     /// Validate the settings, test that the object store is suitable, and remove files left by crashes
     Doctor(DoctorArgs),
     /// Exit with status 0 if the server that the settings describe is ready
@@ -272,6 +275,7 @@ pub fn run_with(command_line: Vec<OsString>) -> u8 {
             .load(&[])
             .and_then(|settings| gc::gc(&settings, args.namespace.as_deref(), args.dry_run)),
         Command::Retention(args) => retention::retention(args),
+        Command::FormatLevel(args) => format_level::format_level(args),
         Command::Maintain(args) => maintain::maintain(args),
         Command::Doctor(args) => args
             .settings

@@ -131,7 +131,7 @@ impl Default for ComputeSettings {
 pub struct WalSettings {
     /// Policy for skipping the anchor check. Default `auto`: only on stores that report their clock.
     pub freshness: Freshness,
-    /// Format level to write. The default is the newest; lower it while older servers share the store.
+    /// Limit on the format level that this process writes, and gives to a new store. The default is the newest.
     pub format_level: u16,
 }
 
@@ -139,7 +139,7 @@ impl Default for WalSettings {
     fn default() -> Self {
         Self {
             freshness: Freshness::default(),
-            format_level: 16,
+            format_level: 17,
         }
     }
 }

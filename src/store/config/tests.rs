@@ -403,7 +403,7 @@ fn out_of_range_and_conflicting_settings_are_refused() {
             "not encrypted",
         ),
         ("[storage]\nendpoint = \"127.0.0.1:9000\"", "is not a URL"),
-        ("[wal]\nformat_level = 17", "found 17"),
+        ("[wal]\nformat_level = 18", "found 18"),
         (
             "[retention]\nerasure_deadline = \"24h\"",
             "2 times the 86400 s of `gc.undelete_grace`",

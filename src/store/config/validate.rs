@@ -18,9 +18,9 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_digests(&settings.auth, &mut problems);
     check_bodies(&settings.server, &mut problems);
     check_storage(&settings.storage, &mut problems);
-    if !matches!(settings.wal.format_level, 2..=16) {
+    if !matches!(settings.wal.format_level, 2..=17) {
         problems.push(format!(
-            "`wal.format_level` is unknown: expected 2 to 16, found {}",
+            "`wal.format_level` is unknown: expected 2 to 17, found {}",
             settings.wal.format_level
         ));
     }

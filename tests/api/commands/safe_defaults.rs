@@ -102,6 +102,29 @@ fn deleted_namespace_comes_back_once_the_stray_one_of_its_name_is_purged() {
 }
 
 #[test]
+fn bucket_keeps_its_format_level_until_it_is_raised() {
+    let dir = folder(&[("a.csv", b"id\n1\n")]);
+    let dir = dir.path();
+    assert!(import(dir, "a.csv --set wal.format_level=16").0);
+    assert!(import(dir, "a.csv").0);
+    expect(
+        dir,
+        "format-level",
+        true,
+        &["format level: 16\n", "--raise"],
+    );
+    expect(dir, "format-level --raise", true, &["format level: 17\n"]);
+    expect(dir, "fsck", true, &[]);
+    // Without the record, nothing tells that every name has its marker.
+    std::fs::remove_file(dir.join("store/STORE")).expect("removed");
+    assert!(import(dir, "a.csv").0);
+    expect(dir, "format-level", true, &["format level: 16\n"]);
+    std::fs::remove_dir_all(dir.join("store")).expect("removed");
+    assert!(import(dir, "a.csv").0);
+    expect(dir, "format-level", true, &["format level: 17\n"]);
+}
+
+#[test]
 fn restore_names_its_backup_and_does_not_choose_among_namespaces() {
     let dir = folder(&[("real.csv", b"id\n1\n2\n3\n"), ("stray.csv", b"id\n9\n")]);
     let dir = dir.path();

@@ -179,6 +179,7 @@ async fn store_after(steps: &[Step]) -> Arc<dyn Bucket> {
     let record = record::encode(&StoreRecord {
         store: NamespaceId("1".repeat(32).parse().expect("an id")),
         conformance: 1,
+        level: None,
     });
     bucket.put(path::STORE, record.into()).await.expect("a put");
     let rig = Rig::on(Arc::clone(&bucket), options);

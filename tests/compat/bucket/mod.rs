@@ -32,9 +32,9 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 19] = [
+const VERSIONS: [&str; 20] = [
     "v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10", "v11", "v12", "v13", "v14", "v15",
-    "v16", "v17", "v18", "v19",
+    "v16", "v17", "v18", "v19", "v20",
 ];
 
 /// The stores from `first` on.
@@ -96,7 +96,7 @@ impl Golden {
             questions.extend(erased::questions());
         }
         let bucket = Folder::of(&Objects::new());
-        bucket.name_it().await;
+        bucket.name_it(level).await;
         let server = Server::with(&bucket, 7, |options| {
             options.format_level = level;
             options.models = vec![embedded::model()];

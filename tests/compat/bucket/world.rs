@@ -55,12 +55,13 @@ impl Folder {
     }
 
     /// Writes the record that names the store, as the first server does.
-    pub(super) async fn name_it(&self) {
+    pub(super) async fn name_it(&self, level: u16) {
         let record = StoreRecord {
             store: NamespaceId(uuid::Uuid::from_u128(0x0e1a_c5e1)),
             conformance: 1,
+            level: None,
         };
-        let bytes = Bytes::from(record::encode(&record));
+        let bytes = Bytes::from(record::encode(&record.at_level(level)));
         self.store()
             .await
             .put(path::STORE, bytes)

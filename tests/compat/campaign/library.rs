@@ -221,6 +221,7 @@ impl Library {
             let record = StoreRecord {
                 store: NamespaceId(uuid::Uuid::from_u128(1)),
                 conformance: 1,
+                level: None,
             };
             let record = Bytes::from(record::encode(&record));
             let store = library.store().await;
