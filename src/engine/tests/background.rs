@@ -336,7 +336,8 @@ async fn node_with_the_finder_disabled_only_writes_hints() {
     writer.write(1).await;
     let written = writer.asked.snapshot();
     sleep_ms(MINUTE_MS).await;
-    assert_eq!(writer.asked.snapshot().put, 1);
+    // The marker of the name, and one hint.
+    assert_eq!(writer.asked.snapshot().put, 2);
     let asked = writer.asked.snapshot() - written;
     assert!(asked.requests() <= 1, "{asked:?}");
     drop(writer);

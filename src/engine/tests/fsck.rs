@@ -93,7 +93,8 @@ async fn fsck_of_an_intact_store_reads_every_object_and_finds_nothing() {
     let (bucket, _) = flushed().await;
     let (done, found) = run(&bucket).await;
     assert_eq!(found, []);
-    let all = keys(&bucket, "").await.len() as u64;
+    // The marker of the live name is empty.
+    let all = keys(&bucket, "").await.len() as u64 - 1;
     assert_eq!((done.namespaces, done.objects), (1, all));
 }
 
@@ -143,7 +144,7 @@ async fn fsck_reports_each_corrupt_object() {
         ".idx",
         "/genesis",
         "STORE",
-        "00000001",
+        "books!/00000001",
     ] {
         let (bucket, _) = flushed().await;
         for key in keys(&bucket, part).await {
@@ -266,7 +267,7 @@ async fn fsck_of_a_store_that_no_server_has_used_finds_nothing() {
 #[tokio::test]
 async fn fsck_reports_a_drop_record_that_the_log_contradicts() {
     let (bucket, _) = flushed().await;
-    let record = keys(&bucket, "00000001").await.remove(0);
+    let record = keys(&bucket, "books!/00000001").await.remove(0);
     let bytes = bucket.get(&record).await.expect("it answers").into_bytes();
     let created = record::decode(&record, &bytes.expect("a record")).expect("a record");
     let crate::format::record::NameRecord::Created { namespace } = created else {

@@ -166,8 +166,8 @@ async fn store(bytes_max: u64) -> (Arc<dyn Bucket>, Vec<String>) {
     five(&engine).await;
     engine.finish().await;
     let listed = bucket.list("", None, None).await.expect("a listing");
-    let keys = listed.into_iter().map(|object| object.key);
-    (bucket, keys.collect())
+    let with_contents = listed.into_iter().filter(|object| object.size_bytes > 0);
+    (bucket, with_contents.map(|object| object.key).collect())
 }
 
 const BLOCKS: [u64; 2] = [limits::BLOCK_BYTES_MAX, 1_000];

@@ -129,7 +129,7 @@ async fn hash_chain_starts_at_format_level_3_and_older_writers_continue_it() {
         let bytes = bytes.into_bytes().expect("it is there");
         // Slots store their format level at a different offset.
         let at = if listed.key.contains("/wal/") { 8 } else { 10 };
-        assert!(bytes[at] < 3, "{}", listed.key);
+        assert!(bytes.is_empty() || bytes[at] < 3, "{}", listed.key);
     }
     flush(&old).await;
     assert_eq!(positions(&old).await, [(DocId::Uint(1), Value::Null)]);

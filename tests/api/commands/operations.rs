@@ -73,7 +73,7 @@ fn assert_prints(dir: &Path, arguments: &[&str], status: i32, prefixes: &[&str])
 fn inspect_describes_each_kind_of_object_in_a_golden_store() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
-    let golden = objects(Path::new("tests/golden/bucket/v19"));
+    let golden = objects(Path::new("tests/golden/bucket/v20"));
     let mut key_of_kind = BTreeMap::new();
     for (key, bytes) in &golden {
         put(dir, key, bytes);

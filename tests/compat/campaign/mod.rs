@@ -55,7 +55,8 @@ fn is_advisory(key: &str) -> bool {
 fn damage(library: &Library, random: &mut Random) -> Damage {
     // Pick the kind first, or slots would dominate.
     let mut kinds: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
-    for key in library.objects().keys() {
+    let objects = library.objects().iter();
+    for (key, _) in objects.filter(|(_, bytes)| !bytes.is_empty()) {
         kinds.entry(kind_of(key)).or_default().push(key);
     }
     let of_kind = |random: &mut Random| {
