@@ -8,10 +8,12 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::parts::Parts;
 use crate::config::Settings;
 use crate::error::{Error, Result};
+use crate::format::frame::UNRECORDED_LEVEL;
 use crate::format::path;
+use crate::format::record::{self, StoreRecord};
 use crate::runtime::memory::budgets;
-use crate::store::StoreKind;
 use crate::store::cache::{CacheFolder, Disk};
+use crate::store::{StoreKind, read_decoded};
 
 /// The memory limit up to which the write buffers of a disk cache would take too much of it.
 const SMALL_LIMIT_BYTES: u64 = 512 << 20;
@@ -64,7 +66,10 @@ async fn open_in_pool(settings: &Settings, node_parts: &Parts) -> Result<CacheFo
         )));
     }
     // A copy of a bucket has the same record, and a new bucket may have the same location. Each counts its erasures by itself.
-    let record = node_parts.bucket.get(path::STORE).await?.into_bytes();
+    let store: Option<StoreRecord> =
+        read_decoded(&*node_parts.bucket, path::STORE, record::decode).await?;
+    // The folders of a store must stay its own when its format level rises, or an erasure would miss them.
+    let record = store.map(|store| record::encode(&store.at_level(UNRECORDED_LEVEL)));
     let identity = [node_parts.location.as_bytes(), &record.unwrap_or_default()].concat();
     CacheFolder::open_in_pool(pool, xxh3_128(&identity), settings.cache.disk_bytes).await
 }
