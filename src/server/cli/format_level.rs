@@ -4,13 +4,14 @@ use clap::Args;
 
 use super::{SettingsArgs, startup};
 use crate::db::{Node, Parts};
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::format::frame::NEWEST_LEVEL;
 
 #[derive(Debug, Args)]
 pub(super) struct FormatLevelArgs {
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Raise it to this version's level. No older version can open the bucket afterwards
+    /// Raise it to this version's level. No older server or library starts on the bucket afterwards
     #[arg(long)]
     raise: bool,
 }
@@ -18,6 +19,12 @@ pub(super) struct FormatLevelArgs {
 /// Raises the level if asked to, and prints it. Errors: `InvalidRequest`, `NotFound`, `Unavailable`.
 pub(super) fn format_level(args: &FormatLevelArgs) -> Result<()> {
     let settings = args.settings.load(&[])?;
+    let own_level = settings.wal.format_level;
+    if args.raise && own_level < NEWEST_LEVEL {
+        return Err(Error::invalid(format!(
+            "`wal.format_level` is {own_level}, below this version's level {NEWEST_LEVEL}: remove the setting everywhere first"
+        )));
+    }
     startup::runtime()?.block_on(async {
         startup::check_store_exists(&settings.storage.url).await?;
         let node_parts = Parts::open_unchecked(&settings).await?;
@@ -29,9 +36,8 @@ pub(super) fn format_level(args: &FormatLevelArgs) -> Result<()> {
             admin.format_level().await?
         };
         println!("format level: {level}");
-        let own_level = settings.wal.format_level;
-        if level < own_level {
-            println!("once no older version uses the bucket, `elacsym format-level --raise` raises it to {own_level}");
+        if level < NEWEST_LEVEL {
+            println!("once no older version uses the bucket, `elacsym format-level --raise` raises it to {NEWEST_LEVEL}");
         }
         Ok(())
     })

@@ -113,7 +113,12 @@ fn bucket_keeps_its_format_level_until_it_is_raised() {
         true,
         &["format level: 16\n", "--raise"],
     );
+    let held = "format-level --raise --set wal.format_level=16";
+    expect(dir, held, false, &["remove the setting"]);
     expect(dir, "format-level --raise", true, &["format level: 17\n"]);
+    std::fs::remove_dir_all(dir.join("store/live")).expect("removed");
+    expect(dir, "fsck", false, &["live/t!00000001"]);
+    expect(dir, "fsck --repair", true, &[]);
     expect(dir, "fsck", true, &[]);
     // Without the record, nothing tells that every name has its marker.
     std::fs::remove_file(dir.join("store/STORE")).expect("removed");

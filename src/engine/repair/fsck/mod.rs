@@ -19,7 +19,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::boxed;
+use crate::catalog::store_level;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::live;
 use crate::format::record::{self, Genesis, StoreRecord};
 use crate::format::references::Reachability;
 use crate::format::{corrupt, dirty, path};
@@ -148,7 +150,10 @@ pub async fn check(
     only: Option<&NamespaceName>,
     on_finding: &mut (dyn FnMut(&Finding) + Send),
 ) -> Result<CheckReport> {
+    // A damaged record is reported below.
+    let level = store_level(&*bucket).await;
     let mut checker = Checker {
+        has_live_markers: level.is_ok_and(|level| level >= live::LEVEL),
         bucket,
         clock,
         entropy,
@@ -189,6 +194,8 @@ struct Checker<'a> {
     markers: Markers,
     /// Whether a single name is checked. Its markers are then loaded once it is resolved.
     only: bool,
+    /// Whether lists rely on a marker for every live name.
+    has_live_markers: bool,
     on_finding: &'a mut (dyn FnMut(&Finding) + Send),
 }
 

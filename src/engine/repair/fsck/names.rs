@@ -2,6 +2,7 @@
 
 use super::{Checker, Finding, KEYS_PER_REQUEST};
 use crate::error::{Code, Error, Result};
+use crate::format::live;
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, Hint, NameRecord};
 use crate::types::{NamespaceId, NamespaceName};
@@ -150,6 +151,10 @@ impl Checker<'_> {
             self.report_missing(&record, &hint);
             return Ok(true);
         }
+        if self.has_live_markers && name.live_incarnation.is_some() {
+            self.check_live_marker(&name.name, name.newest_record)
+                .await?;
+        }
         let mut live_incarnations = Vec::from_iter(name.live_incarnation);
         for (id, record_number) in name.dropped_incarnations {
             match self.check_dropped(id, &name.name, record_number).await {
@@ -174,6 +179,18 @@ impl Checker<'_> {
             }
         }
         Ok(name.newest_record % 2 == 1 || !live_incarnations.is_empty())
+    }
+
+    async fn check_live_marker(&mut self, name: &NamespaceName, record_number: u64) -> Result<()> {
+        let marker = live::marker(name, record_number);
+        // A deletion since the listing has removed the marker after it wrote the next record.
+        let next_record = path::name_record(name, record_number + 1);
+        if self.bucket.get(&marker).await?.is_missing()
+            && self.bucket.get(&next_record).await?.is_missing()
+        {
+            self.report_missing(&marker, &path::name_record(name, record_number));
+        }
+        Ok(())
     }
 
     fn skip_revoked(&mut self, id: NamespaceId, name: &NamespaceName) {

@@ -8,9 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::{CheckReport, Finding, QuarantineStatus, check};
 use crate::catalog::Catalog;
 use crate::error::{Code, Result};
+use crate::format::live::LIVE;
 use crate::format::path::{self, KeyKind, NameKey};
 use crate::format::record::{self, Genesis};
 use crate::lsm::State;
@@ -29,7 +32,7 @@ pub enum Repair {
         /// The replaced file.
         object: String,
     },
-    /// An advisory copy or a name record was rewritten.
+    /// An advisory copy, a name record or the marker of a live name was rewritten.
     Rewritten {
         /// The object.
         object: String,
@@ -158,6 +161,14 @@ impl Repairer<'_> {
         }
     }
 
+    async fn rewrite_live_marker(&mut self, key: &str) -> Result<()> {
+        self.catalog.shared.bucket.put(key, Bytes::new()).await?;
+        self.has_changes = true;
+        let object = key.to_owned();
+        (self.on_repair)(&Repair::Rewritten { object });
+        Ok(())
+    }
+
     async fn repair(&mut self, finding: &Finding) -> Result<()> {
         match finding {
             Finding::Damaged { object, .. } | Finding::Missing { object, .. } => {
@@ -165,6 +176,9 @@ impl Repairer<'_> {
                     KeyKind::Index => self.rebuild(object).await,
                     KeyKind::Slot if self.accept_loss => self.discard_slot(object).await,
                     KeyKind::Name => self.rewrite_record(object).await,
+                    KeyKind::Other if object.starts_with(LIVE) => {
+                        self.rewrite_live_marker(object).await
+                    }
                     KeyKind::Documents | KeyKind::Deletions => {
                         let advice = self.advise_on_documents(object).await?;
                         self.report_unrepaired(object, &advice);
