@@ -90,11 +90,7 @@ async fn vector_stays_hidden_with_its_text_after_the_embedding_has_ended() {
     post("/v2/namespaces/t3", json!({"upsert_rows": [{"id": 2}]})).await;
     post("/v1/namespaces/t3/backups/b/restore", json!({})).await;
     // Into a namespace whose branch had the embedding.
-    post(
-        "/v2/namespaces/t4",
-        json!({"schema": {"id": "uint", "text": "string"}}),
-    )
-    .await;
+    post("/v2/namespaces/t4", json!({"upsert_rows": [{"id": 1}]})).await;
     post("/v2/namespaces/t5", json!({"branch_from_namespace": "t4"})).await;
     post("/v2/namespaces/t5", upsert(&["top secret"])).await;
     post("/v2/namespaces/t5", ended).await;
