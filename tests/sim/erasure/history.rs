@@ -267,7 +267,13 @@ impl Cluster {
                 )?;
             }
             6..=8 => must("flush", engine.flush(own_name).await.map(drop))?,
-            9 | 10 => must("compact", engine.compact(own_name, false).await.map(drop))?,
+            9 | 10 => match engine.compact(own_name, false).await {
+                // With a short grace period, another node's collection may revoke the claim of a running job.
+                Err(error)
+                    if self.options.gc.claim_grace_ms < 1_000
+                        && error.message().contains("its claim was revoked") => {}
+                outcome => must("compact", outcome.map(drop))?,
+            },
             11 | 12 => self.read(&node, own_name).await.map(drop)?,
             13 => must(
                 "snapshot",
