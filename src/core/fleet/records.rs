@@ -4,7 +4,6 @@ use std::num::NonZeroU16;
 
 use serde::{Deserialize, Serialize};
 
-use crate::format::frame::UNRECORDED_LEVEL;
 use crate::lsm::entry::Id16;
 use crate::types::role::ServerRole;
 use crate::types::{NamespaceId, NamespaceName};
@@ -31,13 +30,8 @@ pub struct Heartbeat {
     /// The server.
     #[serde(flatten)]
     pub server: ServerRecord,
-    /// The newest format level that it reads.
-    #[serde(default = "unrecorded_level")]
-    pub format_level: u16,
-}
-
-fn unrecorded_level() -> u16 {
-    UNRECORDED_LEVEL
+    /// The newest format level that it reads. Builds up to level 16 do not tell.
+    pub format_level: Option<u16>,
 }
 
 /// The identity and the address of a server.

@@ -7,6 +7,7 @@ use super::{Catalog, name};
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::fleet::records::{HEARTBEAT_LIFE_MS, Heartbeat, SERVERS};
+use crate::format::frame::UNRECORDED_LEVEL;
 use crate::format::path;
 use crate::format::record::{self, StoreRecord};
 use crate::store::read_decoded;
@@ -51,6 +52,7 @@ impl Catalog {
                 server,
                 format_level,
             }) = heartbeat
+                && let format_level = format_level.unwrap_or(UNRECORDED_LEVEL)
                 && format_level < level
             {
                 return Err(Error::invalid(format!(

@@ -58,7 +58,7 @@ impl Fleet {
         let beat = async {
             let record = serde_json::to_vec(&Heartbeat {
                 server: self.record.clone(),
-                format_level: NEWEST_LEVEL,
+                format_level: Some(NEWEST_LEVEL),
             });
             let record = record.map_err(|error| {
                 Error::internal("cannot encode the heartbeat").with_source(error)
