@@ -229,7 +229,7 @@ part guards full "${engine[@]}" src/api "${http[@]}" tests/api
 part_guards() {
     # One at a time, since they time the responses of another namespace.
     step "at full size" env ELACSYM_TEST_PROMPT=1 ELACSYM_TEST_GROWTH=full \
-        cargo test --test api -- memory::bystander models::capped --test-threads 1
+        cargo test --test api -- memory::bystander memory::jobs models::capped --test-threads 1
 }
 
 part deployment full deploy grafana config docker-compose.yml Dockerfile "${engine[@]}" src/server/{observability,http/peers} "${http[@]}" \
