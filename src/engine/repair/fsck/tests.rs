@@ -29,6 +29,7 @@ async fn intact_deletion_bitmap_that_mismatches_its_segment_is_reported_corrupt(
             named_by: "manifest".to_owned(),
         };
         let mut checker = Checker {
+            has_live_markers: false,
             bucket: Arc::clone(&bucket),
             clock: Arc::new(ManualClock::new(Timestamp(1_700_000_000_000))),
             entropy: Arc::new(SeededEntropy::new(1)),

@@ -224,8 +224,7 @@ export const messages = {
   "snapshots.take": "Take snapshot",
   restore: "Restore",
   "restore.asNew": "Restore as new namespace",
-  "restore.confirm":
-    "Replace all documents and the schema of {namespace} with those of {name}?",
+  "restore.confirm": "Replace all documents and the schema of {namespace} with those of {name}?",
   "restore.done": { one: "Restored {count} document.", other: "Restored {count} documents." },
   "restore.inPlace": "Replace {namespace} with it",
   "restore.target": "New namespace",
