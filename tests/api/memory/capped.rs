@@ -102,6 +102,20 @@ impl Server {
         serde_json::from_str(&text).expect("JSON")
     }
 
+    /// Repeats a write for as long as the flushes are behind, as clients do.
+    #[allow(clippy::disallowed_methods, reason = "waits for a real process")]
+    pub(super) fn ok_in_time(&self, path: &str, body: &Value) {
+        let body = body.to_string();
+        for _ in 0..600 {
+            let (status, text) = answer(&mut self.open(path, "", body.len(), body.as_bytes()));
+            if !text.contains("tail_full") {
+                return assert_eq!(status, 200, "{path}: {text}");
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        panic!("{path}: no flush has made room within a minute");
+    }
+
     /// Starts long work, which may go on after the response.
     pub(super) fn ok_or_accepted(&self, path: &str) -> Value {
         let (status, text) = answer(&mut self.open(path, "", 0, b""));

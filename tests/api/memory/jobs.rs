@@ -24,7 +24,7 @@ fn check(what: &str, steps: impl FnOnce(&Server)) {
 }
 
 fn write(server: &Server, ids: std::ops::Range<u64>, row: impl FnMut(u64) -> Value) {
-    server.ok(WRITE, json!({"upsert_rows": Vec::from_iter(ids.map(row))}));
+    server.ok_in_time(WRITE, &json!({"upsert_rows": Vec::from_iter(ids.map(row))}));
 }
 
 #[test]
