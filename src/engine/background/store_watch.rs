@@ -48,7 +48,41 @@ impl Commit {
     }
 
     fn newest(commits: impl Iterator<Item = Self>) -> Option<Self> {
-        commits.max_by_key(|commit| (commit.written_at, commit.seq, commit.namespace))
+        commits.max_by_key(|commit| commit.order())
+    }
+
+    fn order(self) -> (Timestamp, WalSeq, NamespaceId) {
+        (self.written_at, self.seq, self.namespace)
+    }
+
+    /// Whether the slot's block has all slots up to it. Commits into an earlier copy leave a gap before them.
+    async fn is_without_gap(self, shared: &NodeState) -> Result<bool> {
+        let id = self.namespace;
+        let prefix = path::wal_prefix(id);
+        let head = path::slot(
+            id,
+            SlotName {
+                idx: 0,
+                ..self.slot
+            },
+        );
+        let n_slots = self.slot.idx as usize;
+        if n_slots == 0 {
+            return Ok(true);
+        }
+        let later_slots = shared
+            .bucket
+            .list(&prefix, Some(&head), Some(n_slots))
+            .await?;
+        let key = path::slot(id, self.slot);
+        if later_slots
+            .get(n_slots - 1)
+            .is_some_and(|last| last.key == key)
+        {
+            return Ok(true);
+        }
+        // A truncation deletes the head first.
+        Ok(!shared.wal(id).anchor_holds(self.anchor).await?)
     }
 
     /// Whether the bucket has the slot, or a manifest that covers it, as it has before any truncation.
@@ -75,13 +109,21 @@ impl Commit {
 }
 
 impl Landmarks {
-    /// Whether the bucket has them all. Learns the store's id if it is not known yet.
-    async fn are_in(&mut self, shared: &NodeState) -> Result<bool> {
+    /// Whether the bucket has them all, and the commits before `newest_commit`. Learns the store's id if it is not known yet.
+    async fn are_in(&mut self, shared: &NodeState, newest_commit: Option<Commit>) -> Result<bool> {
         let store_record: Option<StoreRecord> =
             read_decoded(&*shared.bucket, path::STORE, record::decode).await?;
         let store_id = store_record.map(|store_record| store_record.store);
         self.store_id = self.store_id.or(store_id);
         if self.store_id != store_id {
+            return Ok(false);
+        }
+        if let Some(newest_commit) = newest_commit
+            && self
+                .commit
+                .is_none_or(|known| known.order() < newest_commit.order())
+            && !newest_commit.is_without_gap(shared).await?
+        {
             return Ok(false);
         }
         match self.commit {
@@ -103,10 +145,10 @@ impl Jobs {
             if newest_commit.is_none() && landmarks.store_id.is_some() {
                 continue;
             }
-            let mut verdict = landmarks.are_in(&self.shared).await;
+            let mut verdict = landmarks.are_in(&self.shared, newest_commit).await;
             if matches!(verdict, Ok(false)) {
                 // A listing is no snapshot.
-                verdict = landmarks.are_in(&self.shared).await;
+                verdict = landmarks.are_in(&self.shared, newest_commit).await;
             }
             match verdict {
                 Ok(true) => {

@@ -79,6 +79,19 @@ async fn node_serves_nothing_after_its_bucket_was_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn node_notices_a_copy_that_lacks_only_the_commits_since_its_last_check() {
+    let bucket = memory();
+    let (engine, _watch) = watching(&bucket).await;
+    write(&engine, upsert([(1, 10)])).await;
+    let copy = copied(&bucket).await;
+    write(&engine, upsert([(2, 20)])).await;
+    delete_all_but(&bucket, &copy).await;
+    let _ = engine.write(&name(), upsert([(3, 30)]), None).await;
+    sleep_ms(2 * INTERVAL_MS).await;
+    assert!(!engine.ready());
+}
+
+#[tokio::test(start_paused = true)]
 async fn watch_is_silent_while_nothing_is_open_and_takes_no_reaping_for_a_replacement() {
     let counting = Arc::new(CountingLayer::new(memory()));
     let bucket = Arc::clone(&counting) as Arc<dyn Bucket>;

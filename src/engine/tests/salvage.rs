@@ -239,6 +239,31 @@ async fn losing_any_slot_loses_at_most_one_slots_documents() {
 }
 
 #[tokio::test]
+async fn long_gap_in_a_directory_is_not_taken_for_the_end_of_the_log() {
+    let bucket: Arc<dyn Bucket> = Arc::new(DatedBucket::new(
+        memory(),
+        StoreKind::Local,
+        1_700_000_000_000,
+    ));
+    let writer = engine_on(Arc::clone(&bucket), 1);
+    for id in 1..=6 {
+        write(&writer, upsert([(id, id * 10)])).await;
+    }
+    writer.finish().await;
+    let mut keys = slots(&bucket).await;
+    keys.truncate(2);
+    for key in &keys {
+        bucket.delete(key).await.expect("it goes");
+    }
+    let other = engine_on(Arc::clone(&bucket), 2);
+    let error = other.query_one(&name(), all()).await.expect_err("a gap");
+    assert_eq!(error.object(), Some(keys[0].as_str()), "{error}");
+    let lost = other.admin().accept_loss(&name()).await;
+    assert_eq!(lost.expect("it reads on"), keys);
+    assert_eq!(rows(&other).await, [(1, 10), (4, 40), (5, 50), (6, 60)]);
+}
+
+#[tokio::test]
 async fn gap_before_a_slot_that_was_read_stops_the_namespace_until_its_loss_is_accepted() {
     for kind in [StoreKind::Http, StoreKind::Local] {
         let bucket: Arc<dyn Bucket> = Arc::new(DatedBucket::new(memory(), kind, 1_700_000_000_000));

@@ -70,13 +70,21 @@ impl Wal {
         }
     }
 
-    /// Whether a slot after a missing one is known to exist. Only a local directory is asked, where that is no round trip.
+    /// Whether a slot after a missing one is known to exist. Only a local directory is asked, where that is no round trip:
+    /// for all later slots at an opening, and else for the next.
     async fn has_later_slot(
         &self,
         slot: SlotName,
         rotation: Rotation,
+        is_opening: bool,
         read_ahead: &mut BTreeMap<SlotName, Result<ReadSlot>>,
     ) -> bool {
+        if self.bucket.kind() == StoreKind::Local && is_opening {
+            let prefix = path::wal_prefix(self.id);
+            let key = path::slot(self.id, slot);
+            let later_slots = self.bucket.list(&prefix, Some(&key), Some(1)).await;
+            return later_slots.is_ok_and(|later_slots| !later_slots.is_empty());
+        }
         if self.bucket.kind() == StoreKind::Local
             && let Some(next_slot) = slot_after(slot, rotation)
         {
@@ -128,7 +136,9 @@ impl Wal {
                         .read_with_next(slot, n_slots, rotation, &mut read_ahead)
                         .await?;
                     let has_later_slot = matches!(read, ReadSlot::Missing { .. })
-                        && self.has_later_slot(slot, rotation, &mut read_ahead).await;
+                        && self
+                            .has_later_slot(slot, rotation, is_opening, &mut read_ahead)
+                            .await;
                     if has_later_slot {
                         // A writer may have created both between the two reads.
                         read = self.find_slot(slot).await?;
