@@ -22,7 +22,7 @@ use crate::format::record::NameRecord;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
 use crate::maintain;
-use crate::namespace::{Namespace, admit_creation, not_found, purge_marker_time};
+use crate::namespace::{Namespace, View, admit_creation, not_found, purge_marker_time};
 use crate::store::Ownership;
 use crate::types::lock::Mutex;
 use crate::types::quota::Footprint;
@@ -59,19 +59,16 @@ impl Catalog {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "name record of a dropped namespace was not written");
         }
-        let has_storage_quota = self
-            .shared
-            .quotas
-            .for_name(name)
-            .max_storage_bytes
-            .is_some();
-        if has_storage_quota
-            && let Err(error) = self.purge_predecessors(namespace, next_record, purge).await
-        {
-            let error = error.chain();
-            tracing::warn!(namespace = %name, error, "earlier dropped namespace is left to its grace period");
+        let max_bytes = self.shared.quotas.for_name(name).max_storage_bytes;
+        if let Some(max_bytes) = max_bytes {
+            let keeps_little = purge || is_small(&namespace.view(), max_bytes);
+            let purging = self.purge_predecessors(namespace, next_record, keeps_little);
+            if let Err(error) = purging.await {
+                let error = error.chain();
+                tracing::warn!(namespace = %name, error, "earlier dropped namespace is left to its grace period");
+            }
         }
-        if purge || has_storage_quota {
+        if purge || max_bytes.is_some() {
             self.reap_soon();
         }
         Ok(())
@@ -111,13 +108,13 @@ impl Catalog {
         Ok(Attempt::Done(()))
     }
 
-    /// Leaves a name only one dropped incarnation, or it could hold any multiple of its storage quota. `record` has dropped
-    /// `namespace`. A purge keeps nothing itself, so it spares all that an undelete can still reach.
+    /// Leaves a name only one large dropped incarnation, or it could hold any multiple of its storage quota. `record` has dropped
+    /// `namespace`. If that keeps little, as after a stray write, all are spared that an undelete can still reach.
     async fn purge_predecessors(
         &self,
         namespace: &Namespace,
         record: u64,
-        is_purged: bool,
+        keeps_little: bool,
     ) -> Result<()> {
         let bucket = &*self.shared.bucket;
         let name = &namespace.name;
@@ -126,7 +123,7 @@ impl Catalog {
             .map(|number| name::read_dropped_incarnation(bucket, name, number));
         let earlier_ids = future::try_join_all(reads).await?;
         // The record itself counts towards the depth.
-        let n_spared = if is_purged { UNDELETE_DEPTH - 1 } else { 0 };
+        let n_spared = if keeps_little { UNDELETE_DEPTH - 1 } else { 0 };
         let mut ids = BTreeSet::from_iter(earlier_ids.iter().copied());
         for id in earlier_ids.into_iter().take(n_spared) {
             ids.remove(&id);
@@ -267,6 +264,14 @@ async fn dropped_state(namespace: &Arc<Namespace>, next_record: u64) -> Result<O
         drop_unnamed(namespace, &state).await?;
     }
     Ok(None)
+}
+
+/// Whether as many such namespaces as an undelete can reach would fit a storage quota together.
+fn is_small(view: &View, max_bytes: u64) -> bool {
+    let segments = view.state.segments.iter();
+    let stored_bytes: u64 = segments.map(|segment| segment.live_bytes()).sum();
+    view.state.snapshots.is_empty()
+        && stored_bytes + view.tail.live_bytes <= max_bytes / UNDELETE_DEPTH as u64
 }
 
 /// Commits `Drop` and returns the last live state. Errors: `NotFound` if already dropped.

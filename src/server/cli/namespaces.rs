@@ -97,8 +97,10 @@ async fn run(client: &Client, command: &NsCommand) -> Result<()> {
             );
         }
         NsCommand::Undelete { namespace, .. } => {
-            open(namespace)?.undelete().await?;
-            println!("restored `{namespace}`");
+            let restored = open(namespace)?;
+            restored.undelete().await?;
+            let n_rows = &restored.metadata().await?["approx_row_count"];
+            println!("restored `{namespace}`, the last one deleted under that name: {n_rows} rows");
         }
     }
     Ok(())

@@ -141,6 +141,28 @@ async fn tenant_with_a_storage_quota_retains_only_its_last_deleted_incarnation()
 }
 
 #[tokio::test]
+async fn deleting_the_namespace_of_a_stray_write_spares_the_original_under_a_storage_quota() {
+    let server = Server::new().await;
+    server.create("t", json!({"max_storage_bytes": ROOM})).await;
+    let undelete = async || {
+        server
+            .below(OPERATOR, "POST", "undelete", Value::Null)
+            .await
+            .ok()
+    };
+    for write in [large(1), json!({"upsert_rows": [{"id": 9}]})] {
+        server.write(write).await.ok();
+        server.admin("DELETE", WRITE, Value::Null).await;
+    }
+    undelete().await;
+    server
+        .admin("DELETE", &format!("{WRITE}?purge=true"), Value::Null)
+        .await;
+    undelete().await;
+    assert_eq!(server.rig.all_ids().await, [1]);
+}
+
+#[tokio::test]
 async fn purges_under_a_storage_quota_spare_only_what_an_undelete_can_reach() {
     for (n_purges, n_files, status) in [(31, 1, 200), (32, 0, 410)] {
         let server = Server::on_options(forgetful).await;
