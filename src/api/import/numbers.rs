@@ -62,7 +62,7 @@ pub(super) async fn check_collisions(target: &dyn Target, piece: &Piece) -> Resu
                 format!(
                     "the row's number, {id}, is the id of another document, since each load counts bare vectors and rows without \
                      ids (`number_rows`) anew: give the rows ids, load them into an empty namespace, or continue the count, with \
-                     `row_offset` or by naming all files in one `elacsym import`"
+                     `row_offset` in a request, or by naming all files in one `elacsym import` if no row has been edited since"
                 ),
             ));
         }

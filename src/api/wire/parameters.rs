@@ -43,7 +43,7 @@ impl Parameters {
             .find(|(name, _)| !known_names.contains(&name.as_str()))
         {
             Some((name, _)) if known_names.is_empty() => Err(Error::invalid(format!(
-                "parameters: expected none, found `{name}`: leave it out, or send the route's options in its JSON body"
+                "parameters: expected none, found `{name}`: leave it out. A route that has options takes them in its JSON body"
             ))),
             Some((name, _)) => Err(Error::invalid(format!(
                 "parameters: expected `{}`, found `{name}`",

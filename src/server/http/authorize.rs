@@ -78,7 +78,8 @@ pub(super) async fn authorize(
     let mut admission = admit(&caller, permission, &mut parts).await;
     if let Some(route) = route {
         let Ok(parameters) = Parameters::from_request_parts(&mut parts, &state).await;
-        admission = admission.and_then(|()| route.check_parameters(&parameters));
+        let body_bytes = axum::body::HttpBody::size_hint(&body).lower();
+        admission = admission.and_then(|()| route.check_options(&parameters, body_bytes));
     }
     let mut response = match admission {
         Ok(()) => next_handler.run(Request::from_parts(parts, body)).await,

@@ -24,8 +24,9 @@ pub(super) const SUBPROTOCOL: &str = "elacsym";
 const BEARER_SUBPROTOCOL: &str = "bearer.";
 
 /// The headers that proxies add to a request.
-const PROXY_HEADERS: [&str; 5] = [
+const PROXY_HEADERS: [&str; 6] = [
     "forwarded",
+    "via",
     "x-forwarded-for",
     "x-forwarded-host",
     "x-forwarded-proto",

@@ -111,15 +111,23 @@ macro_rules! parameter_names {
     };
 }
 
+/// Whether a row has a call `.body` or `.file`.
+macro_rules! takes_body {
+    () => { false };
+    (. body $($rest:tt)*) => { true };
+    (. file $($rest:tt)*) => { true };
+    ($other:tt $($rest:tt)*) => { takes_body!($($rest)*) };
+}
+
 /// Adds rows of the form `METHOD PATH, permission, handler, "operation id", "summary" { schemas }`.
 ///
 /// The schemas are calls on an operation of `openapi/builder.rs`. Only tests compile them, so the binary needs no schema generator.
-/// A route that changes data accepts only the query parameters that they name.
+/// A route that changes data accepts only the query parameters and the body that they name.
 macro_rules! add_routes {
     ($table:ident; $($method:ident $path:ident, $permission:expr, $handler:expr, $id:literal, $summary:literal { $($schemas:tt)+ })+) => {
         $(
             $table.add(Method::$method, $path, $permission, $handler);
-            $table.name_last_parameters(parameter_names!([] $($schemas)+));
+            $table.set_last_options(parameter_names!([] $($schemas)+), takes_body!($($schemas)+));
             #[cfg(test)]
             $table.describe_last(Description {
                 id: $id,

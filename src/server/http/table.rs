@@ -10,10 +10,13 @@ use super::AppState;
 #[cfg(test)]
 use super::openapi::builder::Description;
 use super::permission::Permission;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// The parameter by which turbopuffer's clients tell apart their methods on one route.
 pub(super) const OVERLOAD_PARAMETER: &str = "stainless_overload";
+
+/// The length of `null`. Clients send that or `{}` where there is nothing to say.
+const EMPTY_BODY_BYTES_MAX: u64 = 4;
 
 /// A method on a path, and the permission that it needs.
 #[derive(Debug, Clone)]
@@ -25,19 +28,26 @@ pub struct Route {
     pub(super) permission: Permission,
     /// The names of the query parameters.
     parameter_names: &'static [&'static str],
+    takes_body: bool,
     /// The entry in the OpenAPI document, which the routes of the console lack.
     #[cfg(test)]
     pub(super) description: Option<Description>,
 }
 
 impl Route {
-    /// Refuses the parameters that a change would ignore, such as `dry_run`. Errors: `InvalidRequest`.
-    pub(super) fn check_parameters(&self, parameters: &Parameters) -> Result<()> {
+    /// Refuses the parameters and the body that a change would ignore, such as `dry_run`. Errors: `InvalidRequest`.
+    pub(super) fn check_options(&self, parameters: &Parameters, body_bytes: u64) -> Result<()> {
         if self.method == Method::GET || !self.permission.exceeds_reading() {
             return Ok(());
         }
         let options = parameters.without(OVERLOAD_PARAMETER);
         options.only(self.parameter_names)?;
+        if !self.takes_body && body_bytes > EMPTY_BODY_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "`{} {}` takes no body, and would ignore its options: leave the body out",
+                self.method, self.path
+            )));
+        }
         Ok(())
     }
 }
@@ -64,14 +74,16 @@ impl Table {
             path,
             permission,
             parameter_names: &[],
+            takes_body: false,
             #[cfg(test)]
             description: None,
         });
     }
 
-    pub(super) fn name_last_parameters(&mut self, names: &'static [&'static str]) {
+    pub(super) fn set_last_options(&mut self, names: &'static [&'static str], takes_body: bool) {
         let route = self.routes.last_mut().expect("a route was just added");
         route.parameter_names = names;
+        route.takes_body = takes_body;
     }
 
     #[cfg(test)]

@@ -106,6 +106,7 @@ async fn open_server_refuses_requests_from_a_proxy_unless_their_host_is_listed()
         ("forwarded", "for=192.0.2.1"),
         ("x-forwarded-for", "192.0.2.1"),
         ("x-real-ip", "192.0.2.1"),
+        ("via", "1.1 proxy"),
     ] {
         for path in [KEYS, "/health"] {
             send(&open, ("GET", path), &[LOCAL, proxy_header], Value::Null)

@@ -304,6 +304,14 @@ async fn every_route_that_changes_anything_refuses_an_unknown_parameter() {
         let reply = server.call(OPERATOR, route.method.as_str(), &path, body);
         reply.await.refused(400, "found `preview`");
     }
+    for path in [
+        "/v2/namespaces/t",
+        "/v1/admin/namespaces/t",
+        "/v1/namespaces/t/documents/1",
+    ] {
+        let reply = server.call(OPERATOR, "DELETE", path, json!({"dry_run": true}));
+        reply.await.refused(400, "takes no body");
+    }
     for (parameter, status, n_rows) in [
         ("dry_run=true", 400, 2),
         ("ttl_seconds=60", 400, 2),
