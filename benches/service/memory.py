@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import json
+import math
 import sys
 import time
 from collections.abc import Callable, Iterable
@@ -22,7 +23,7 @@ LOADED_ROWS = 20_000
 FIRST_LOADED_ROW = 1_000_000_000
 PAGE_ROWS = 10_000
 HEAD = ["limit MiB", "peak MiB", "rows written", "rows loaded", "pages exported", "exact searches", "retries"]
-HEAD += ["p50 of queries, ms", "p99", "failed", "longest write, s", "waits for room", "lost rows"]
+HEAD += ["p50 of queries, ms", "p99", "failed", "waits for room", "lost rows", "longest write, s"]
 
 
 @dataclass(frozen=True)
@@ -39,10 +40,10 @@ class Outcome:
     p50_ms: float
     p99_ms: float
     n_failed: int
-    # With its retries.
-    longest_write_seconds: float
     n_waits: int
     n_lost_rows: int
+    # With its retries.
+    longest_write_seconds: float = math.nan
 
 
 @dataclass(frozen=True)
