@@ -258,7 +258,7 @@ impl MemoryLimit {
             watcher.unpark();
         }
         if is_small {
-            usage = usage.for_small_work();
+            usage = usage.for_small_work(held_bytes > 0);
         }
         usage
             .has_room()

@@ -65,8 +65,15 @@ impl Usage {
         self.resident_bytes + self.claimed_bytes + job_bytes.saturating_sub(free_job_bytes)
     }
 
-    /// The usage by which small work is admitted.
-    pub(super) fn for_small_work(self) -> Self {
+    /// The usage by which small work is admitted. Work that `is_under_way` cannot wait, and to refuse it would waste its upload, so
+    /// only memory that is in use stops it.
+    pub(super) fn for_small_work(self, is_under_way: bool) -> Self {
+        if is_under_way {
+            return Self {
+                job_bytes: 0,
+                ..self
+            };
+        }
         let job_bytes = self
             .job_bytes
             .min(self.sixteenths(JOBS_MAX_SIXTEENTHS_FOR_SMALL_WORK));
@@ -199,8 +206,10 @@ mod tests {
             ..usage(work_mib, 128, 16)
         };
         assert!(!beside_jobs(500).has_room());
-        assert!(beside_jobs(500).for_small_work().has_room());
-        assert!(!beside_jobs(600).for_small_work().has_room());
+        assert!(beside_jobs(500).for_small_work(false).has_room());
+        assert!(!beside_jobs(600).for_small_work(false).has_room());
+        assert!(beside_jobs(600).for_small_work(true).has_room());
+        assert!(!beside_jobs(700).for_small_work(true).has_room());
     }
 
     #[test]
