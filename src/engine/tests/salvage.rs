@@ -260,7 +260,7 @@ async fn long_gap_in_a_directory_is_not_taken_for_the_end_of_the_log() {
     assert_eq!(error.object(), Some(keys[0].as_str()), "{error}");
     let lost = other.admin().accept_loss(&name()).await;
     assert_eq!(lost.expect("it reads on"), keys);
-    assert_eq!(rows(&other).await, [(1, 10), (4, 40), (5, 50), (6, 60)]);
+    assert_eq!(rows(&other).await, [(1, 10), (2, 20), (3, 30), (6, 60)]);
 }
 
 #[tokio::test]
