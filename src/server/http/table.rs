@@ -83,7 +83,8 @@ impl Table {
     pub(super) fn set_last_options(&mut self, names: &'static [&'static str], takes_body: bool) {
         let route = self.routes.last_mut().expect("a route was just added");
         route.parameter_names = names;
-        route.takes_body = takes_body;
+        // VecStore's routes take this parameter in a body too.
+        route.takes_body = takes_body || names.contains(&"namespace");
     }
 
     #[cfg(test)]

@@ -135,7 +135,7 @@ fn request_for(route: &Route, namespace: &str) -> (String, Value) {
         "query" | "query-explain" | "query-estimate" => json!({"vector": [1, 0], "limit": 5}),
         "recall" => json!({"include_ground_truth": true}),
         // The alias would be its own namespace, which is refused after the permission is checked.
-        name if name.ends_with(".alias") => json!({"namespace": name}),
+        name if name.ends_with(".alias") && route.method == "PUT" => json!({"namespace": name}),
         _ => json!({}),
     };
     let takes_parameter = !["/namespaces", "/admin/", "/aliases"]
