@@ -49,4 +49,6 @@ def test_vector_leaves_the_bucket_and_both_disk_caches(processes, store, tmp_pat
     for server in servers:
         assert server.ids() == list(range(200))
         assert len(server.nearest()["rows"]) == 5
-        assert "WARN" not in server.log()
+        # The first servers have recorded the default periods, which the deadline cuts short.
+        warnings = [line for line in server.log().splitlines() if "WARN" in line]
+        assert [line for line in warnings if "records a longer period" not in line] == []
