@@ -1,6 +1,5 @@
 //! Cost of a query on a cold server: waves of requests, requests and bytes.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Router;
@@ -17,6 +16,7 @@ use serde_json::json;
 use super::rig::{Rig, forgetful};
 use super::text::ask;
 use super::{app_over, slow};
+use crate::walk::file_paths;
 
 /// Duration of one wave, in virtual milliseconds.
 pub(super) const WAVE_MS: u64 = 60;
@@ -321,17 +321,6 @@ async fn query_reads_from_the_store_after_the_cache_was_purged() {
     assert!(answers.windows(2).all(|pair| pair[0] == pair[1]));
 }
 
-/// Files below a folder.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).expect("a folder");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
-    let below = |path: PathBuf| match path.is_dir() {
-        true => files(&path),
-        false => vec![path],
-    };
-    paths.flat_map(below).collect()
-}
-
 #[tokio::test]
 async fn query_results_survive_a_corrupt_truncated_or_deleted_disk_cache() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
@@ -358,7 +347,7 @@ async fn query_results_survive_a_corrupt_truncated_or_deleted_disk_cache() {
     ] {
         match becomes {
             "damaged" => {
-                for path in files(folder.path()) {
+                for path in file_paths(folder.path()) {
                     let mut bytes = std::fs::read(&path).expect("a file");
                     bytes
                         .iter_mut()
@@ -369,7 +358,7 @@ async fn query_results_survive_a_corrupt_truncated_or_deleted_disk_cache() {
                 }
             }
             "cut" => {
-                for path in files(folder.path()) {
+                for path in file_paths(folder.path()) {
                     std::fs::write(&path, "").expect("it is emptied");
                 }
             }

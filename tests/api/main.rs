@@ -88,6 +88,8 @@ mod text;
 mod undo;
 mod vecstore;
 mod vector_options;
+#[path = "../harness/walk.rs"]
+mod walk;
 mod widening;
 mod words;
 

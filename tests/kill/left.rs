@@ -1,13 +1,13 @@
 //! Another server finds a killed server's unflushed rows without being asked.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use tempfile::TempDir;
 
 use crate::client::{Client, Values};
 use crate::server::{Process, sleep};
+use crate::walk::file_paths;
 
 const NAMESPACE: &str = "left";
 const WRITES: u64 = 20;
@@ -58,16 +58,9 @@ fn wait_for(what: &str, is_so: impl Fn() -> bool) {
 
 /// Counts the complete objects under `folder` with this suffix.
 pub(crate) fn count(folder: &Path, end: &str) -> usize {
-    let mut folders: Vec<PathBuf> = vec![folder.to_owned()];
-    let mut n = 0;
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            match entry.path().is_dir() {
-                true => folders.push(entry.path()),
-                false => n += usize::from(name.ends_with(end) && !name.contains("~tmp-")),
-            }
-        }
-    }
-    n
+    let paths = file_paths(folder);
+    let names = paths.iter().filter_map(|path| path.file_name()?.to_str());
+    names
+        .filter(|name| name.ends_with(end) && !name.contains("~tmp-"))
+        .count()
 }

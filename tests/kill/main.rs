@@ -22,3 +22,5 @@ mod skip;
 mod store;
 mod together;
 mod unwritable;
+#[path = "../harness/walk.rs"]
+mod walk;

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use crate::client::{Client, Values};
 use crate::random::Random;
 use crate::server::{BINARY, Process, Server, sleep};
+use crate::walk::entries;
 
 const NAMESPACE: &str = "unwritable";
 /// Bytes of a row that is larger than the largest file allowed.
@@ -80,28 +81,12 @@ pub(crate) fn recovers(client: &Client) {
 
 /// All files under `root` with their sizes, except dirty hints, which change in the background.
 pub(crate) fn files(root: &Path) -> Vec<(PathBuf, u64)> {
-    let mut todo = vec![root.to_owned()];
-    let mut found = Vec::new();
-    while let Some(dir) = todo.pop() {
-        for entry in fs::read_dir(dir).expect("a directory") {
-            let path = entry.expect("an entry").path();
-            if path.ends_with("dirty") {
-                continue;
-            }
-            let metadata = match fs::symlink_metadata(&path) {
-                // A running server has removed it since the listing.
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
-                metadata => metadata.expect("its metadata"),
-            };
-            if metadata.is_dir() {
-                todo.push(path);
-            } else {
-                found.push((path, metadata.len()));
-            }
-        }
-    }
-    found.sort();
-    found
+    let is_hint = |path: &Path| path.ancestors().any(|folder| folder.ends_with("dirty"));
+    entries(root)
+        .into_iter()
+        .filter(|(path, metadata)| !metadata.is_dir() && !is_hint(path))
+        .map(|(path, metadata)| (path, metadata.len()))
+        .collect()
 }
 
 /// Whether `wrapper` can run the server here; if not, prints why the test is skipped.
@@ -181,13 +166,11 @@ fn bound_by_permissions(test: &str, directory: &Path) -> Option<Vec<&'static str
 
 /// Sets the permissions of a directory and of all directories below it.
 fn permit(dir: &Path, mode: u32) {
-    for entry in fs::read_dir(dir).expect("a directory") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            permit(&path, mode);
+    for (path, metadata) in entries(dir) {
+        if metadata.is_dir() {
+            fs::set_permissions(path, Permissions::from_mode(mode)).expect("ours to change");
         }
     }
-    fs::set_permissions(dir, Permissions::from_mode(mode)).expect("ours to change");
 }
 
 #[test]

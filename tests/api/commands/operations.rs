@@ -9,22 +9,15 @@ use serde_json::{Value, json};
 
 use super::{done, files, run};
 use crate::process::ServerProcess;
+use crate::walk::file_paths;
 
 /// The contents of the files below a folder, by their keys.
 fn objects(root: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut objects = BTreeMap::new();
-    let mut folders = vec![root.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("a folder") {
-            let path = entry.expect("an entry").path();
-            if path.is_dir() {
-                folders.push(path);
-                continue;
-            }
-            let key = path.strip_prefix(root).expect("a path below the root");
-            let key = key.to_string_lossy().replace('\\', "/");
-            objects.insert(key, fs::read(&path).expect("a file"));
-        }
+    for path in file_paths(root) {
+        let key = path.strip_prefix(root).expect("a path below the root");
+        let key = key.to_string_lossy().replace('\\', "/");
+        objects.insert(key, fs::read(&path).expect("a file"));
     }
     objects
 }

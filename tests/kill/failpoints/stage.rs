@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::journal::{Journal, SeriesOutcome};
 use crate::random::Random;
 use crate::server::Server;
+use crate::walk::file_paths;
 
 pub(super) const NAMESPACE: &str = "struck";
 pub(super) const WRITERS: u64 = 3;
@@ -191,13 +192,13 @@ pub(super) fn newest_slot(data: &Path) -> PathBuf {
 
 /// Sorted files whose path in the bucket contains `part`, excluding temporary files.
 pub(super) fn named(data: &Path, part: &str) -> Vec<PathBuf> {
-    let mut found = files(data);
+    let mut found = file_paths(data);
     found.retain(|path| path.to_string_lossy().contains(part) && !is_unfinished(path));
     found
 }
 
 fn unfinished(data: &Path) -> Vec<PathBuf> {
-    let mut found = files(data);
+    let mut found = file_paths(data);
     found.retain(|path| is_unfinished(path));
     found
 }
@@ -205,18 +206,4 @@ fn unfinished(data: &Path) -> Vec<PathBuf> {
 fn is_unfinished(path: &Path) -> bool {
     let name = path.file_name().map(|name| name.to_string_lossy());
     name.is_some_and(|name| name.starts_with("~tmp-"))
-}
-
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).expect("a directory") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            found.extend(files(&path));
-        } else {
-            found.push(path);
-        }
-    }
-    found.sort();
-    found
 }
