@@ -259,7 +259,7 @@ impl<'a> Replicas<'a> {
     }
 
     /// Has the server check that the alias could stand for a new namespace. It changes nothing, since its condition is that the alias
-    /// does so already. The server checks the key's rights before that.
+    /// does so already. The server checks the key's rights and the hidden attributes of other keys before that.
     pub(super) async fn rehearse_serving(&self, name: &NamespaceName) -> Result<()> {
         let name = name.as_str();
         match self.client.set_alias(self.alias, name, Some(name)).await {

@@ -117,6 +117,11 @@ impl<'a> Source<'a> {
         }
         follower.note_start();
         self.database.drop_slot().await?;
+        // A key can read a copy by its own name, so one that would uncover a hidden column must stay empty. Without a slot, the
+        // database keeps no log meanwhile.
+        if replicas.served_replica().is_some() {
+            replicas.rehearse_serving(replica.name()).await?;
+        }
         install_trigger(follower).await?;
         if self.table.publication.is_none() {
             let backend = self.database.backend.clone();

@@ -93,6 +93,24 @@ def test_embedding_outlasts_a_new_copy_and_its_loss_is_told(rig):
     assert "starts without the attribute options of the old copy" in follower.log.read_text()
 
 
+def test_renamed_column_is_not_copied_while_a_key_hides_only_its_old_name(rig):
+    rig.sql("create table items (id int primary key, salary int); insert into items values (1, 5)")
+    follower = rig.follow(f"--api-key={rig.require_key('admin')}")
+    assert rig.documents() == {1: {"salary": 5}}
+    reader = rig.server.with_new_key("staff", namespaces="items-*", hidden_attributes=["salary"])
+    everything = {"rank_by": ["id", "asc"], "limit": 9, "include_attributes": True}
+
+    rig.sql("alter table items rename salary to pay")
+    await_line(follower, "hides `salary`")
+    assert reader.post("/v2/namespaces/items-pg2/query", everything)["rows"] == []
+    assert rig.sql("select from pg_replication_slots") == []
+
+    reader = rig.server.with_new_key("both", namespaces="items-*", hidden_attributes=["salary", "pay"])
+    rig.send("DELETE", "/v1/admin/keys/staff", {})
+    assert (rig.documents(), rig.copy_name()) == ({1: {"pay": 5}}, "items-pg2")
+    assert reader.post("/v2/namespaces/items/query", everything)["rows"] == [{"id": 1}]
+
+
 def found_ids(rig, **query):
     return [row["id"] for row in rig.query(limit=9, **query)["rows"]]
 

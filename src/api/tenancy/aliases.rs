@@ -48,12 +48,12 @@ impl Tenancy {
         self.log.refresh().await?;
         self.log
             .read(|directory| check_target(directory, name, namespace))?;
-        let schema = self.engine.describe(namespace).await?.schema;
+        let description = self.engine.describe(namespace).await?;
         match self.alias_target(name) {
             None => self.check_no_namespace(name).await?,
             Some(old_target) => {
                 check_earlier(&old_target)?;
-                self.check_switch(principal, &old_target, namespace, &schema)
+                self.check_switch(principal, &old_target, namespace, &description)
                     .await?;
                 if change.keeps_quotas {
                     check_condition(change, Some(&old_target))?;

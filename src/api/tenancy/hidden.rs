@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Tenancy;
 use super::admin::is_revoked;
 use crate::access::{Directory, KeySpec, Pattern, Principal};
+use crate::engine::describe::Description;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::query::reply::SubqueryResult;
+use crate::query::request::{Aggregate, QueryRequest, Subquery};
+use crate::types::filter::Filter;
 use crate::types::policy::RowPolicy;
 use crate::types::{NamespaceName, NamespaceSchema, Timestamp};
 
@@ -72,7 +76,7 @@ impl Tenancy {
         principal: &Principal,
         old_name: &NamespaceName,
         new_name: &NamespaceName,
-        new_schema: &NamespaceSchema,
+        new: &Description,
     ) -> Result<()> {
         let now = self.engine.clock().now();
         let keys = self
@@ -82,15 +86,19 @@ impl Tenancy {
             return Ok(());
         }
         let old_schema = match self.engine.describe(old_name).await {
-            Err(error) if error.code() == Code::NamespaceNotFound => return Ok(()),
-            // A switch is the way out of a namespace that cannot be read.
-            Err(error) if error.kind() == ErrorKind::Corrupted || is_revoked(&error) => {
-                return Ok(());
-            }
-            description => description?.schema,
+            Err(error) if error.code() == Code::NamespaceNotFound => None,
+            Err(error) if error.kind() == ErrorKind::Corrupted || is_revoked(&error) => None,
+            description => Some(description?.schema),
         };
         for (paths, key_name) in keys {
-            let Some((lost, added)) = possible_rename(&paths, &old_schema, new_schema) else {
+            let risk = match &old_schema {
+                Some(old_schema) => {
+                    self.possible_rename(&paths, (old_name, old_schema), (new_name, new))
+                        .await?
+                }
+                None => unverifiable_rename(&paths, old_name, &new.schema),
+            };
+            let Some(risk) = risk else {
                 continue;
             };
             let key = if principal.is_operator() {
@@ -99,12 +107,51 @@ impl Tenancy {
                 "an API key".to_owned()
             };
             return Err(Error::invalid(format!(
-                "cannot switch the alias to `{new_name}`: {key} hides `{lost}`, which that namespace lacks, and would read the new \
-                 attribute `{added}`, which may hold the same values: revoke the key, or replace it with one that also hides the new \
-                 attributes"
+                "cannot switch the alias to `{new_name}`: {key} {risk}"
             )));
         }
         Ok(())
+    }
+
+    /// Describes a hidden attribute whose values only the old namespace has, if the new one has gained a visible attribute.
+    async fn possible_rename(
+        &self,
+        paths: &[String],
+        (old_name, old_schema): (&NamespaceName, &NamespaceSchema),
+        (new_name, new): (&NamespaceName, &Description),
+    ) -> Result<Option<String>> {
+        let mut visible_names = visible_schema(paths, &new.schema).attributes.into_keys();
+        let Some(added) = visible_names.find(|name| old_schema.get(name).is_none()) else {
+            return Ok(None);
+        };
+        let old_visible = visible_schema(paths, old_schema);
+        for name in old_schema.attributes.keys() {
+            if old_visible.get(name).is_some() {
+                continue;
+            }
+            let is_lost = new.schema.get(name).is_none()
+                || (new.rows > 0
+                    && self.has_no_values(new_name, name).await?
+                    && !self.has_no_values(old_name, name).await?);
+            if is_lost {
+                return Ok(Some(format!(
+                    "hides `{name}`, which has no values there, and would read the new attribute `{added}`, which may hold them: revoke \
+                     the key, or replace it with one that also hides the new attributes"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a count finds no document with the attribute; `false` for JSON without an index, which cannot be counted.
+    async fn has_no_values(&self, namespace: &NamespaceName, attribute: &str) -> Result<bool> {
+        let attribute = attribute.to_owned();
+        let count = Aggregate::count(Some(Filter::Present { attribute }));
+        let request = QueryRequest::new(vec![Subquery::Totals(count)]);
+        match Box::pin(self.engine.query(namespace, &request)).await {
+            Err(error) if error.kind() == ErrorKind::InvalidRequest => Ok(false),
+            response => Ok(response?.found.first().map(SubqueryResult::count) == Some(0)),
+        }
     }
 
     async fn names_of(&self, pattern: &Pattern) -> Result<Vec<NamespaceName>> {
@@ -137,22 +184,22 @@ fn keys_by_hidden_paths(
         .collect()
 }
 
-/// A hidden attribute that only the old schema has, and a visible one that only the new schema has.
-fn possible_rename(
+/// Describes a hidden attribute that the new schema lacks. Without the old schema, any visible attribute may be its new name.
+fn unverifiable_rename(
     paths: &[String],
-    old_schema: &NamespaceSchema,
+    old_name: &NamespaceName,
     new_schema: &NamespaceSchema,
-) -> Option<(String, String)> {
-    let old_visible = visible_schema(paths, old_schema);
-    let lost = old_schema
-        .attributes
-        .keys()
-        .find(|name| old_visible.get(name).is_none() && new_schema.get(name).is_none())?;
-    let added = visible_schema(paths, new_schema)
-        .attributes
-        .into_keys()
-        .find(|name| old_schema.get(name).is_none())?;
-    Some((lost.clone(), added))
+) -> Option<String> {
+    let path = paths
+        .iter()
+        .find(|path| !hides_anything(path, new_schema))?;
+    let has_visible = !visible_schema(paths, new_schema).attributes.is_empty();
+    has_visible.then(|| {
+        format!(
+            "hides `{path}`, which that namespace lacks, and `{old_name}` cannot be read to rule out a rename: revoke the key, or, if \
+             it hides all that it should there, delete the alias and create it again"
+        )
+    })
 }
 
 fn hides_anything(path: &str, schema: &NamespaceSchema) -> bool {

@@ -509,3 +509,37 @@ async fn switch_is_refused_while_a_key_would_read_a_hidden_attribute_under_a_new
         .await;
     server.point(&owner, "v-renamed").await.ok();
 }
+
+#[tokio::test(start_paused = true)]
+async fn switch_is_refused_if_the_hidden_attribute_is_emptied_or_the_old_namespace_is_gone() {
+    let server = Server::new().await;
+    for (name, rows) in [
+        ("v1", json!([{"id": 1, "salary": 5}])),
+        ("v-emptied", json!([{"id": 1, "pay": 5}])),
+        ("v-unfilled", json!([{"id": 1}])),
+        ("v-added", json!([{"id": 1, "salary": 5, "floor": 2}])),
+    ] {
+        let write = json!({"upsert_rows": rows, "schema": {"salary": "int"}});
+        let path = format!("/v2/namespaces/{name}");
+        server.admin("POST", &path, write).await;
+    }
+    let renamed = json!({"upsert_rows": [{"id": 1, "pay": 5}]});
+    server
+        .admin("POST", "/v2/namespaces/v-renamed", renamed)
+        .await;
+    let spec = json!({"name": "staff", "role": "read", "namespaces": ["v*"], "hidden_attributes": ["salary"]});
+    server.key(spec).await;
+    // An attribute that never had values has lost none.
+    for target in ["v-unfilled", "v-emptied", "v1"] {
+        server.point(OPERATOR, target).await.ok();
+    }
+    let reply = server.point(OPERATOR, "v-emptied").await;
+    reply.refused(400, "hides `salary`, which has no values there");
+
+    server
+        .admin("DELETE", "/v2/namespaces/v1", Value::Null)
+        .await;
+    let reply = server.point(OPERATOR, "v-renamed").await;
+    reply.refused(400, "`v1` cannot be read to rule out a rename");
+    server.point(OPERATOR, "v-added").await.ok();
+}
