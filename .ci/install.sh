@@ -9,6 +9,13 @@ install_browser() {
     fi
 }
 
+install_faketime() {
+    if ! compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1'; then
+        apt-get update -qq
+        DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends libfaketime >/dev/null
+    fi
+}
+
 # Unpacks the programs of tests/deployment into the cache. Installing Debian's would start them as system services.
 install_services() {
     local conda=(minio-server minio-client docker-compose kubernetes-helm kubernetes-client kubernetes-server etcd nginx openssl)

@@ -260,6 +260,7 @@ part_platforms() {
 part soak full "${engine[@]}" src/api "${http[@]}" src/server/http/peers tests/soak "${processes[@]}"
 part_soak() {
     need_services
+    need "install libfaketime" install_faketime
     ELACSYM_TEST_SECONDS="$(by_level "" 240 2400)" on_build_of_level "tests/soak/run" tests/soak/run
 }
 

@@ -49,6 +49,9 @@ class Request(BaseHTTPRequestHandler):
         finally:
             connection.close()
 
+    def date_time_string(self, timestamp=None):
+        return super().date_time_string(self.server.now())
+
     def log_message(self, *_):
         pass
 
@@ -71,6 +74,10 @@ class Proxy(ThreadingHTTPServer):
             "ELACSYM_STORAGE__INSTANCE_METADATA": "false",
         }
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def now(self):
+        """The time in the `Date` of a response."""
+        return time.time()
 
 
 class OneWriteASecond:

@@ -1,17 +1,13 @@
 """A bucket of MinIO, whose objects are counted in MinIO's folder, since listings would load the store."""
 
 import os
-import time
 from collections import Counter
-from datetime import UTC, datetime
-from urllib.request import Request
 
 from minio import start_minio
-from processes import OPENER, free_address
+from processes import free_address
 from proxy import KEY, SECRET
 
 PREFIX = "store"
-LOG_GRACE_MS = 3_600_000
 
 
 class Bucket:
@@ -34,27 +30,6 @@ class Bucket:
     def keys(self):
         start = len(str(self.folder)) + 1
         return [folder[start:] for folder, _, files in os.walk(self.folder) if "xl.meta" in files]
-
-    def shorten_log_grace(self, keys, seconds):
-        """Makes truncated log blocks due after so many seconds.
-
-        They wait an hour by the store's clock, which no setting changes. The wait starts when an empty marker is
-        written, so the marker is replaced by one that is an hour older.
-        """
-        for key in keys:
-            if "/floor/" not in key:
-                continue
-            stem, since = key.rsplit("-", 1)
-            age_ms = time.time() * 1_000 - int(since)
-            if seconds * 1_000 <= age_ms < LOG_GRACE_MS:
-                earlier_ms = int(since) - LOG_GRACE_MS
-                written_at = datetime.fromtimestamp(earlier_ms / 1_000, UTC).isoformat()
-                self.send("PUT", f"{stem}-{earlier_ms:016}", {"X-Minio-Source-Mtime": written_at})
-                self.send("DELETE", key)
-
-    def send(self, method, key, headers=None):
-        request = Request(f"http://{self.address}/test/{PREFIX}/{key}", b"", headers or {}, method=method)
-        OPENER.open(request, timeout=60).close()
 
 
 class Census:

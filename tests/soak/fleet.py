@@ -4,16 +4,15 @@ from collections import Counter
 
 from processes import Server
 
+# Jobs look for work often, and find some in little data. Every grace period is the default.
 SPED_UP = {
     "flush.age": "10s",
     "flush.keep_blocks": "1",
-    "retention.history": "15s",
     "compaction.fan_in": "4",
     "compaction.max_segments": "6",
     "compaction.dead_rows": "100",
     "vector_index.min_rows": "1000",
     "gc.interval": "20s",
-    "gc.undelete_grace": "5s",
     "background.interval": "5s",
     "background.sweep": "60s",
     "background.idle": "10s",

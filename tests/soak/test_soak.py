@@ -1,11 +1,16 @@
-"""Three servers under mixed load, for as long as asked."""
+"""Three servers under mixed load, through days of their clock and of the store's, with the default grace periods."""
 
 import os
+import random
 import time
+from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from bucket import Census
+from days import DAY_SECONDS, HOUR_SECONDS, PHASES, DatedStore, Days, WallClock
 from fleet import ALARMS, CACHES, SPED_UP, WORK, describe, serve, totals
 from load import N_QUIET_NAMESPACES, Load
+from model import Namespace
 from processes import BINARY, eventually
 from samples import Samples, p99_ms, process_figures
 
@@ -14,15 +19,14 @@ from client import Client
 SECONDS = int(os.environ.get("ELACSYM_TEST_SECONDS", "240"))
 # A server's memory grows quickly for twenty minutes, which must end before the half that is judged.
 MEMORY_SECONDS_MIN = 2_400
-# A deleted namespace keeps its log for an hour, and a few records for good. Every collection visits the namespace
-# during that hour, so the number of deletions is fixed, and what they leave is bounded for each.
+# The undelete period ends for the first time before the half that is judged.
+N_DAYS = 3
+# A deleted namespace keeps its log for a day and an hour, and a few records for good. Every collection visits the
+# namespace during that time, so the number of deletions is fixed, and what they leave is bounded for each.
 N_DELETIONS = 16
 REMAINS_PER_DELETION_MAX = 16
 # A quiet log takes half an hour to fill a block of 256, which is too slow a sawtooth to judge, so it is bounded too.
 QUIET_SLOTS_MAX = N_QUIET_NAMESPACES * 448
-# From a run of an hour, this exceeds the five minutes for which a server trusts that no block was deleted. In a shorter
-# run, only the main log is truncated, which every server reads all the time.
-LOG_GRACE_SECONDS = min(SECONDS / 10, 360)
 # Background jobs delete up to 64 objects at once, beside the requests of queries and writes.
 STORE_CONNECTIONS_MAX = 96
 SAMPLE_SECONDS = min(10, SECONDS / 100)
@@ -42,35 +46,64 @@ def watch(load, servers, bucket, census, samples):
             samples.add(second, f"server {number}", figures)
         samples.add(second, "MinIO", {"CPU s": process_figures(bucket.process)["CPU s"]})
         samples.add(second, "test", {"CPU s": time.process_time()})
-        keys = bucket.keys()
-        samples.add(second, "bucket", census.count(keys))
-        bucket.shorten_log_grace(keys, LOG_GRACE_SECONDS)
+        samples.add(second, "bucket", census.count(bucket.keys()))
         samples.add_latencies(load.query_latencies(), second - WINDOW_DELAY_SECONDS)
         time.sleep(SAMPLE_SECONDS)
 
 
-def check_no_files_of_deleted_namespaces(bucket, census):
+def undelete_late(client, clock, load):
+    """Deletes a namespace and restores it late in its undelete period, which no wrong `Date` may shorten. Repeats."""
+    draw = random.Random(load.seed)
+    namespace = Namespace.create(client, "brief-undeleted", 50, draw)
+    client.call("POST", f"/v1/namespaces/{namespace.name}/flush", {})
+    n_undeletes = 0
+    while not load.is_over.is_set():
+        due_at = clock.now() + DAY_SECONDS - 6 * HOUR_SECONDS
+        client.call("DELETE", f"/v2/namespaces/{namespace.name}", status_if_repeated=404)
+        while clock.now() < due_at:
+            if load.is_over.wait(0.1):
+                return n_undeletes
+        client.call("POST", f"/v1/namespaces/{namespace.name}/undelete", {}, status_if_repeated=409)
+        namespace.change(draw, 3)
+        namespace.check()
+        n_undeletes += 1
+    client.call("DELETE", f"/v2/namespaces/{namespace.name}", status_if_repeated=404)
+    return n_undeletes
+
+
+def check_no_files_of_deleted_namespaces(bucket, census, clock):
+    clock.step()
     assert census.files_of_deleted_namespaces(bucket.keys()) == []
     return True
 
 
-def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, bucket, seed, show):
+@pytest.fixture
+def store(processes, bucket, seed):
+    with DatedStore(bucket.address, WallClock(processes.folder), seed) as store:
+        yield store
+        store.shutdown()
+
+
+def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, bucket, store, seed, show):
     assert SECONDS >= 240, "a shorter run has too few queries and collections to judge"
     # If the p99 grows, the logs tell what the slow queries waited for.
     settings = SPED_UP | {"memory.limit": "512MiB", "server.slow_request": "150ms"}
-    servers = [serve(processes, BINARY, bucket.environment(), settings) for _ in range(3)]
+    environment = bucket.environment(store.address) | store.clock.environment()
+    servers = [serve(processes, BINARY, environment, settings) for _ in range(3)]
     client = Client(servers)
     load = Load(client, seed, SECONDS / N_DELETIONS)
     census = Census(bucket)
     samples = Samples(processes.folder / "samples.jsonl", SECONDS)
     show(f"{SECONDS} s with seed {seed}; samples and logs are in {processes.folder}")
     try:
-        with load:
+        with Days(store, N_DAYS, SECONDS), ThreadPoolExecutor(1) as pool, load:
+            undeletes = pool.submit(undelete_late, client, store.clock, load)
             watch(load, servers, bucket, census, samples)
         samples.add_latencies(load.query_latencies(), SECONDS + 1)
     finally:
         show(samples.table())
         show(f"requests: {describe(load.counts())}")
+        show(f"hours passed: {store.clock.offset // HOUR_SECONDS}; faults of the store: {describe(store.faults)}")
         show("\n".join([f"failures: {len(load.failures)}", *load.failures[:10]]))
         show("\n".join([f"retries: {len(client.retries)}", *(failure for _, failure in client.retries[:10])]))
     work = totals(servers, WORK)
@@ -78,8 +111,10 @@ def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, buck
     show(f"p99 of all queries: {p99_ms([latency for _, latency in load.query_latencies()]):.0f} ms")
     show(f"work: {describe(work)}\ngrowing: {', '.join(growing) or 'nothing'}")
 
+    assert undeletes.result() >= N_DAYS
+    assert store.faults.keys() == set(PHASES) - {None}
     load.check_every_server()
-    eventually(lambda: check_no_files_of_deleted_namespaces(bucket, census), 90)
+    eventually(lambda: check_no_files_of_deleted_namespaces(bucket, census, store.clock), 90)
     show("every server equals the model, and the files of deleted namespaces are gone")
     assert load.failures == []
     assert client.retries == [], "no server has stopped, and the load is light"

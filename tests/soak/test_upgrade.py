@@ -13,7 +13,8 @@ from processes import BINARY
 
 from client import Client
 
-OLDER_SETTINGS = SPED_UP | {"flush.age": "4s", "gc.interval": "5s"}
+SHORT_PERIODS = {"retention.history": "15s", "gc.undelete_grace": "5s"}
+OLDER_SETTINGS = SPED_UP | SHORT_PERIODS | {"flush.age": "4s", "gc.interval": "5s"}
 # The newest level that the older build knows. It stays pinned, since the way back ends when the pin is removed.
 NEWER_SETTINGS = OLDER_SETTINGS | {"wal.format_level": "16", "memory.limit": "512MiB"}
 # Long enough for a flush while both builds serve.
