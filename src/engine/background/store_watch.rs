@@ -3,8 +3,12 @@
 //! Another store, or an emptied one, differs in the id in `STORE`. An earlier copy of the same store lacks the newest commit that the
 //! node knows. Keys, caches and running jobs all derive from the old contents, so the node reopens nothing. Nor does it exit, since a
 //! restart would set up a new store in a bucket that is being refilled.
+//!
+//! The same loop looks beyond the end of each log that was opened on a remote store, which would cost a request a round trip.
 
 use std::sync::atomic::Ordering;
+
+use futures::future::join_all;
 
 use super::Jobs;
 use crate::boxed;
@@ -14,8 +18,11 @@ use crate::format::record::{self, StoreRecord};
 use crate::lsm::state::Anchor;
 use crate::namespace::{Namespace, NodeState};
 use crate::runtime::clock::sleep_ms;
-use crate::store::read_decoded;
+use crate::store::{StoreKind, read_decoded};
 use crate::types::{NamespaceId, SlotName, Timestamp, WalSeq};
+
+/// The newly opened logs that one check searches for a gap, which bounds the cost of its listings.
+const GAP_SEARCHES_MAX: usize = 16;
 
 /// The signs by which a node knows its store.
 #[derive(Debug, Default)]
@@ -25,25 +32,37 @@ struct Landmarks {
     commit: Option<Commit>,
 }
 
+/// A slot of a log, and the anchor that holds until the slot's block is truncated.
+#[derive(Debug, Clone, Copy)]
+struct AnchoredSlot {
+    seq: WalSeq,
+    slot: SlotName,
+    anchor: Anchor,
+}
+
 /// A slot that the node has applied.
 #[derive(Debug, Clone, Copy)]
 struct Commit {
     written_at: Timestamp,
-    seq: WalSeq,
     namespace: NamespaceId,
-    slot: SlotName,
-    anchor: Anchor,
+    position: AnchoredSlot,
+    /// The head of the oldest block with unflushed slots.
+    tail_head: AnchoredSlot,
 }
 
 impl Commit {
     fn last_of(namespace: &Namespace) -> Option<Self> {
         let view = namespace.view();
+        let state = &view.state;
+        let position = |seq, anchor| {
+            let slot = state.slot_of(seq)?;
+            Some(AnchoredSlot { seq, slot, anchor })
+        };
         Some(Self {
-            written_at: view.state.written_at,
-            seq: view.state.seq,
+            written_at: state.written_at,
             namespace: namespace.id(),
-            slot: view.state.slot_of(view.state.seq)?,
-            anchor: view.state.anchor(),
+            position: position(state.seq, state.anchor())?,
+            tail_head: position(state.blocks.first()?.first_seq, state.tail_anchor())?,
         })
     }
 
@@ -52,44 +71,47 @@ impl Commit {
     }
 
     fn order(self) -> (Timestamp, WalSeq, NamespaceId) {
-        (self.written_at, self.seq, self.namespace)
+        (self.written_at, self.position.seq, self.namespace)
     }
 
-    /// Whether the slot's block has all slots up to it. Commits into an earlier copy leave a gap before them.
-    async fn is_without_gap(self, shared: &NodeState) -> Result<bool> {
+    /// Whether the log has all slots up to this one, since `checked_commit` if that is of the same log, and else since the last flush.
+    /// Commits into an earlier copy leave a gap before them.
+    async fn is_without_gap(
+        self,
+        shared: &NodeState,
+        checked_commit: Option<Self>,
+    ) -> Result<bool> {
         let id = self.namespace;
-        let prefix = path::wal_prefix(id);
-        let head = path::slot(
-            id,
-            SlotName {
-                idx: 0,
-                ..self.slot
-            },
-        );
-        let n_slots = self.slot.idx as usize;
+        let start = match checked_commit {
+            Some(checked) if checked.namespace == id => checked.position,
+            _ => self.tail_head,
+        };
+        let n_slots = self.position.seq.0.saturating_sub(start.seq.0) as usize;
         if n_slots == 0 {
             return Ok(true);
         }
+        let prefix = path::wal_prefix(id);
+        let start_key = path::slot(id, start.slot);
         let later_slots = shared
             .bucket
-            .list(&prefix, Some(&head), Some(n_slots))
+            .list(&prefix, Some(&start_key), Some(n_slots))
             .await?;
-        let key = path::slot(id, self.slot);
+        let key = path::slot(id, self.position.slot);
         if later_slots
             .get(n_slots - 1)
             .is_some_and(|last| last.key == key)
         {
             return Ok(true);
         }
-        // A truncation deletes the head first.
-        Ok(!shared.wal(id).anchor_holds(self.anchor).await?)
+        // A truncation deletes the oldest head first.
+        Ok(!shared.wal(id).anchor_holds(start.anchor).await?)
     }
 
     /// Whether the bucket has the slot, or a manifest that covers it, as it has before any truncation.
     async fn is_in(self, shared: &NodeState) -> Result<bool> {
         let bucket = &*shared.bucket;
         let id = self.namespace;
-        let key = path::slot(id, self.slot);
+        let key = path::slot(id, self.position.slot);
         match bucket.get_range(&key, 0..1).await {
             Err(error) if error.is_key_refused() => return Ok(true),
             Err(error) => return Err(error.into()),
@@ -97,13 +119,13 @@ impl Commit {
             Ok(_) => {}
         }
         // A truncation deletes the head first. The manifest may be one that this node has written into the new contents.
-        if shared.wal(id).anchor_holds(self.anchor).await? {
+        if shared.wal(id).anchor_holds(self.position.anchor).await? {
             return Ok(false);
         }
         let prefix = path::manifest_prefix(id);
         let manifests = bucket.list(&prefix, None, None).await?;
         Ok(manifests.iter().any(|manifest| {
-            path::parse_manifest(id, &manifest.key).is_ok_and(|seq| seq >= self.seq)
+            path::parse_manifest(id, &manifest.key).is_ok_and(|seq| seq >= self.position.seq)
         }))
     }
 }
@@ -122,7 +144,7 @@ impl Landmarks {
             && self
                 .commit
                 .is_none_or(|known| known.order() < newest_commit.order())
-            && !newest_commit.is_without_gap(shared).await?
+            && !newest_commit.is_without_gap(shared, self.commit).await?
         {
             return Ok(false);
         }
@@ -153,13 +175,30 @@ impl Jobs {
             match verdict {
                 Ok(true) => {
                     landmarks.commit =
-                        Commit::newest(landmarks.commit.into_iter().chain(newest_commit))
+                        Commit::newest(landmarks.commit.into_iter().chain(newest_commit));
+                    self.look_for_gaps().await;
                 }
                 Ok(false) => return self.leave_store(),
                 // Requests meet the same error, and report it.
                 Err(_) => {}
             }
         }
+    }
+
+    /// Stops each newly opened namespace whose log goes on after a missing slot. A local directory is asked at every catching up.
+    async fn look_for_gaps(&self) {
+        if self.shared.bucket.kind() != StoreKind::Http {
+            return;
+        }
+        let mut namespaces = self.catalog.open_namespaces();
+        namespaces.retain(|open| !open.has_looked_for_gap.load(Ordering::Relaxed));
+        namespaces.truncate(GAP_SEARCHES_MAX);
+        let searches = namespaces.into_iter().map(|open| async move {
+            // After a failure, the next check looks again.
+            let has_looked = open.find_gap().await.is_ok();
+            open.has_looked_for_gap.store(has_looked, Ordering::Relaxed);
+        });
+        join_all(searches).await;
     }
 
     fn newest_commit(&self) -> Option<Commit> {

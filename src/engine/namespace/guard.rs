@@ -16,7 +16,8 @@ use crate::format::{Slot, path};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{ApplyOutcome, State};
 use crate::telemetry::Span;
-use crate::wal::AdvanceOutcome;
+use crate::types::SlotName;
+use crate::wal::{AdvanceOutcome, gap_error};
 
 /// The result of catching up.
 #[derive(Debug)]
@@ -203,6 +204,16 @@ impl Namespace {
     /// Whether the log has an unreadable slot. If so, strong reads and appends must catch up first.
     pub(crate) fn is_stopped(&self) -> bool {
         self.unreadable_slot.lock().is_some()
+    }
+
+    /// Returns the missing slot at the apparent end of the log if later slots exist, and then stops the log. Errors: `Unavailable`.
+    pub(crate) async fn find_gap(&self) -> Result<Option<SlotName>> {
+        let state = Arc::clone(&self.view().state);
+        let gap = self.wal.find_gap(&state).await?;
+        if let Some(slot) = gap {
+            self.record_corrupt_slot(&gap_error(self.id(), slot));
+        }
+        Ok(gap)
     }
 
     /// Records the corrupt slot that `error` names, if any.

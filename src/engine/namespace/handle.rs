@@ -1,7 +1,7 @@
 //! An open namespace on this node: its log, its tail, and the view that readers take.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use tokio::sync::Mutex as AsyncMutex;
@@ -66,6 +66,8 @@ pub(crate) struct Namespace {
     pub(crate) segment_spans: Links,
     /// The unreadable slot that stopped replay. Appends are blocked until it can be read.
     pub(super) unreadable_slot: Mutex<Option<SlotName>>,
+    /// Whether a listing has looked for slots beyond the apparent end of the log.
+    pub(crate) has_looked_for_gap: AtomicBool,
     /// Time the view was last proven current, in monotonic milliseconds.
     proven_at_ms: AtomicU64,
     used_at_ms: AtomicU64,
@@ -112,6 +114,7 @@ impl Namespace {
             commit_spans: Links::default(),
             segment_spans: Links::default(),
             unreadable_slot: Mutex::default(),
+            has_looked_for_gap: AtomicBool::new(false),
             proven_at_ms: AtomicU64::new(began_ms),
             used_at_ms: AtomicU64::new(now),
             account: shared.ledger.open(wal.id(), &name),

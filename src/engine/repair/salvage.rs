@@ -15,7 +15,7 @@ use crate::format::wal::{self as codec, Body};
 use crate::format::{Effects, path};
 use crate::lsm::{Entry, Rotation, SlotHeader, State};
 use crate::manifest::{self, LoadOptions};
-use crate::namespace::{Namespace, not_found, open_log_at};
+use crate::namespace::{not_found, open_log_at};
 use crate::store::create_once;
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, Nonce, SlotName, WalSeq};
 use crate::wal::gap_error;
@@ -35,7 +35,7 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
     loop {
         let open_result = catalog.open_incarnation(name, id, record).await;
         let (slot, error) = match open_result {
-            Ok(namespace) => match find_hole(catalog, &namespace).await? {
+            Ok(namespace) => match namespace.find_gap().await? {
                 Some(slot) => (slot, gap_error(id, slot)),
                 None => return Ok(lost_slots),
             },
@@ -56,22 +56,6 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
             catalog.forget(&open);
         }
     }
-}
-
-/// Returns the missing slot at the apparent end of the log, if later slots exist.
-async fn find_hole(catalog: &Catalog, namespace: &Namespace) -> Result<Option<SlotName>> {
-    let state = Arc::clone(&namespace.view().state);
-    let (id, next_slot) = (namespace.id(), state.next_slot());
-    let key = path::slot(id, next_slot);
-    let bucket = &*catalog.shared.bucket;
-    let log = path::wal_prefix(id);
-    if bucket.list(&log, Some(&key), Some(1)).await?.is_empty() {
-        return Ok(None);
-    }
-    // Slots are created in order, so one that is missing after a later one was seen has been removed.
-    let is_hole = bucket.get_range(&key, 0..1).await?.is_missing()
-        && catalog.shared.wal(id).anchor_holds(state.anchor()).await?;
-    Ok(is_hole.then_some(next_slot))
 }
 
 async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Result<()> {

@@ -5,6 +5,7 @@ use super::*;
 use crate::format::record::{self, StoreRecord};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::tasks::Tasks;
+use crate::store::StoreKind;
 use crate::types::NamespaceId;
 
 const INTERVAL_MS: u64 = 10_000;
@@ -20,14 +21,24 @@ async fn put_store_record(bucket: &Arc<dyn Bucket>, id: u128) {
 
 /// Starts an engine on a new store, with its watch.
 async fn watching(bucket: &Arc<dyn Bucket>) -> (Engine, Tasks) {
+    watching_with(bucket, EngineOptions::default()).await
+}
+
+async fn watching_with(bucket: &Arc<dyn Bucket>, mut options: EngineOptions) -> (Engine, Tasks) {
     put_store_record(bucket, 1).await;
-    let mut options = EngineOptions::default();
     options.gc.enabled = false;
     let engine = engine_with(Arc::clone(bucket), 1, options);
     let jobs = engine.jobs().clone();
     let tasks = Tasks::default();
     tasks.spawn(async move { jobs.watch_store(INTERVAL_MS).await });
     (engine, tasks)
+}
+
+async fn slot_keys(bucket: &Arc<dyn Bucket>) -> Vec<String> {
+    let objects = bucket.list(path::NAMESPACES, None, None).await;
+    let objects = objects.expect("a listing").into_iter();
+    let keys = objects.map(|object| object.key);
+    keys.filter(|key| key.contains("/wal/")).collect()
 }
 
 async fn delete_all_but(bucket: &Arc<dyn Bucket>, copy: &Arc<dyn Bucket>) {
@@ -89,6 +100,66 @@ async fn node_notices_a_copy_that_lacks_only_the_commits_since_its_last_check() 
     let _ = engine.write(&name(), upsert([(3, 30)]), None).await;
     sleep_ms(2 * INTERVAL_MS).await;
     assert!(!engine.ready());
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_notices_lost_commits_in_a_block_before_its_newest() {
+    for is_checked_before in [false, true] {
+        let bucket = memory();
+        let mut options = EngineOptions::default();
+        options.rotation.slots_max = 4;
+        let (engine, _watch) = watching_with(&bucket, options).await;
+        write(&engine, upsert([(1, 10)])).await;
+        if is_checked_before {
+            sleep_ms(INTERVAL_MS + 1).await;
+        }
+        write(&engine, upsert([(2, 20)])).await;
+        let lost_key = slot_keys(&bucket).await.pop().expect("a slot");
+        bucket.delete(&lost_key).await.expect("a delete");
+        for id in 3..8 {
+            let _ = engine.write(&name(), upsert([(id, id * 10)]), None).await;
+        }
+        sleep_ms(2 * INTERVAL_MS).await;
+        assert!(!engine.ready(), "{is_checked_before}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn gap_of_any_length_in_a_remote_log_stops_its_namespace_until_it_is_filled() {
+    for n_lost in [1, 3, 40] {
+        let dated = DatedBucket::new(memory(), StoreKind::Http, 1_700_000_000_000);
+        let bucket: Arc<dyn Bucket> = Arc::new(dated);
+        let writer = engine_on(Arc::clone(&bucket), 2);
+        for id in 1..=50 {
+            write(&writer, upsert([(id, id)])).await;
+        }
+        let intact = copied(&bucket).await;
+        // An opening reads ahead, but not beyond the longest of these gaps.
+        let lost_keys = slot_keys(&bucket).await[3..3 + n_lost].to_vec();
+        for key in &lost_keys {
+            bucket.delete(key).await.expect("a delete");
+        }
+        let (engine, _watch) = watching(&bucket).await;
+        let _ = engine.query_one(&name(), all()).await;
+        sleep_ms(2 * INTERVAL_MS).await;
+        for outcome in [
+            engine.query_one(&name(), all()).await.map(drop),
+            engine
+                .write(&name(), upsert([(99, 99)]), None)
+                .await
+                .map(drop),
+        ] {
+            let error = outcome.expect_err("a gap");
+            assert_eq!(error.code(), Code::DataCorrupt, "{n_lost}: {error}");
+            assert_eq!(error.object(), Some(lost_keys[0].as_str()));
+        }
+        for key in &lost_keys {
+            let bytes = intact.get(key).await.expect("a read").into_bytes();
+            let restoration = bucket.put(key, bytes.expect("a slot"));
+            restoration.await.expect("a put");
+        }
+        assert_eq!(rows(&engine).await.len(), 50);
+    }
 }
 
 #[tokio::test(start_paused = true)]

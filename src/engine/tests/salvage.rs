@@ -5,7 +5,7 @@ use super::*;
 use crate::error::Code;
 use crate::format::path;
 use crate::lsm::Rotation;
-use crate::store::StoreKind;
+use crate::store::{Layer, ListEntry, StoreError, StoreKind};
 use crate::types::document::AttributeSpec;
 use crate::types::{AttributeType, FullTextChange, ScalarType, Tokenizer, limits};
 
@@ -290,4 +290,50 @@ async fn gap_before_a_slot_that_was_read_stops_the_namespace_until_its_loss_is_a
         assert_eq!(lost.expect("it reads on"), [key]);
         assert_eq!(rows(&other).await, [(1, 10), (3, 30), (4, 40)]);
     }
+}
+
+/// A bucket that cannot list logs.
+#[derive(Debug)]
+struct UnlistableLogs(Arc<dyn Bucket>);
+
+#[async_trait::async_trait]
+impl Layer for UnlistableLogs {
+    fn wrapped(&self) -> &dyn Bucket {
+        &*self.0
+    }
+
+    async fn on_list(
+        &self,
+        prefix: &str,
+        start_after: Option<&str>,
+        limit: Option<usize>,
+    ) -> Result<Vec<ListEntry>, StoreError> {
+        if prefix.ends_with("/wal/") {
+            return Err(StoreError::determinate("list", prefix, "the disk failed"));
+        }
+        self.0.list(prefix, start_after, limit).await
+    }
+}
+
+#[tokio::test]
+async fn long_gap_in_a_directory_is_not_taken_for_the_end_by_an_open_log_or_after_a_failed_listing()
+{
+    let dated = DatedBucket::new(memory(), StoreKind::Local, 1_700_000_000_000);
+    let bucket: Arc<dyn Bucket> = Arc::new(dated);
+    let writer = engine_on(Arc::clone(&bucket), 1);
+    write(&writer, upsert([(1, 10)])).await;
+    let reader = engine_on(Arc::clone(&bucket), 2);
+    assert_eq!(rows(&reader).await, [(1, 10)]);
+    for id in 2..=5 {
+        write(&writer, upsert([(id, id * 10)])).await;
+    }
+    for key in &slots(&bucket).await[..2] {
+        bucket.delete(key).await.expect("it goes");
+    }
+    let error = reader.query_one(&name(), all()).await.map(drop);
+    assert_eq!(error.expect_err("a gap").code(), Code::DataCorrupt);
+    let blind = engine_on(Arc::new(UnlistableLogs(bucket)), 3);
+    let error = blind.query_one(&name(), all()).await.map(drop);
+    let error = error.expect_err("no listing").chain();
+    assert!(error.contains("the disk failed"), "{error}");
 }

@@ -37,7 +37,7 @@ pub enum AdvanceOutcome {
 impl Wal {
     /// Advances `state` to the end of the log. `proof` must belong to it or to an earlier state. Costs one GET per slot
     /// applied, one for the first missing slot, and one for the anchor unless the proof is fresh by the store's clock. Reading
-    /// ahead adds up to twice as many that find nothing, or a first window; in a local directory, one.
+    /// ahead adds up to twice as many that find nothing, or a first window; in a local directory, one listing.
     ///
     /// Errors: `Unavailable`; `Corrupted` naming a slot that is corrupt, or missing before one that was read. Cancel safe: nothing changes.
     pub async fn advance(&self, state: State, proof: Proof) -> Result<AdvanceOutcome> {
@@ -70,28 +70,37 @@ impl Wal {
         }
     }
 
-    /// Whether a slot after a missing one is known to exist. Only a local directory is asked, where that is no round trip:
-    /// for all later slots at an opening, and else for the next.
+    /// Whether a slot after a missing one is known to exist. Only a local directory is asked, where that is no round trip.
     async fn has_later_slot(
         &self,
         slot: SlotName,
-        rotation: Rotation,
-        is_opening: bool,
-        read_ahead: &mut BTreeMap<SlotName, Result<ReadSlot>>,
-    ) -> bool {
-        if self.bucket.kind() == StoreKind::Local && is_opening {
-            let prefix = path::wal_prefix(self.id);
-            let key = path::slot(self.id, slot);
-            let later_slots = self.bucket.list(&prefix, Some(&key), Some(1)).await;
-            return later_slots.is_ok_and(|later_slots| !later_slots.is_empty());
-        }
-        if self.bucket.kind() == StoreKind::Local
-            && let Some(next_slot) = slot_after(slot, rotation)
-        {
-            return matches!(self.find_slot(next_slot).await, Ok(ReadSlot::Found(..)));
+        read_ahead: &BTreeMap<SlotName, Result<ReadSlot>>,
+    ) -> Result<bool> {
+        if self.bucket.kind() == StoreKind::Local {
+            return self.lists_later_slot(slot).await;
         }
         let mut later_reads = read_ahead.range(slot..);
-        later_reads.any(|(_, read)| matches!(read, Ok(ReadSlot::Found(..))))
+        Ok(later_reads.any(|(_, read)| matches!(read, Ok(ReadSlot::Found(..)))))
+    }
+
+    async fn lists_later_slot(&self, slot: SlotName) -> Result<bool> {
+        let prefix = path::wal_prefix(self.id);
+        let key = path::slot(self.id, slot);
+        let later_slots = self.bucket.list(&prefix, Some(&key), Some(1)).await?;
+        Ok(!later_slots.is_empty())
+    }
+
+    /// Returns the slot after `state` if that is missing although later slots exist. Costs one LIST if none do.
+    ///
+    /// Errors: `Unavailable`. Cancel safe: nothing changes.
+    pub(crate) async fn find_gap(&self, state: &State) -> Result<Option<SlotName>> {
+        let next_slot = state.next_slot();
+        let key = path::slot(self.id, next_slot);
+        // Slots are created in order, so one that is missing after a later one was seen has been removed.
+        let is_gap = self.lists_later_slot(next_slot).await?
+            && self.bucket.get_range(&key, 0..1).await?.is_missing()
+            && self.anchor_holds(state.anchor()).await?;
+        Ok(is_gap.then_some(next_slot))
     }
 
     async fn run(
@@ -136,9 +145,7 @@ impl Wal {
                         .read_with_next(slot, n_slots, rotation, &mut read_ahead)
                         .await?;
                     let has_later_slot = matches!(read, ReadSlot::Missing { .. })
-                        && self
-                            .has_later_slot(slot, rotation, is_opening, &mut read_ahead)
-                            .await;
+                        && self.has_later_slot(slot, &read_ahead).await?;
                     if has_later_slot {
                         // A writer may have created both between the two reads.
                         read = self.find_slot(slot).await?;
