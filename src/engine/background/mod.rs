@@ -112,6 +112,9 @@ impl Jobs {
             );
             future::select(pin!(stopped.triggered()), pin!(scheduled)).await;
         });
+        // The engine's bucket refuses requests once the store's contents were replaced.
+        let bucket = Arc::clone(&self.shared.bucket);
+        let world = World { bucket, ..world };
         let finder = Finder::new(self.clone(), world, options);
         tasks.spawn(finder.run(stop.clone()));
         Background { stop, tasks }

@@ -2,6 +2,8 @@
 
 use super::tools::{copied, write};
 use super::*;
+use crate::background::BackgroundOptions;
+use crate::engine::ModelLoading;
 use crate::format::record::{self, StoreRecord};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::tasks::Tasks;
@@ -160,6 +162,26 @@ async fn gap_of_any_length_in_a_remote_log_stops_its_namespace_until_it_is_fille
         }
         assert_eq!(rows(&engine).await.len(), 50);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn background_work_sends_nothing_to_a_bucket_that_was_replaced() {
+    let counting = Arc::new(CountingLayer::new(memory()));
+    let bucket = Arc::clone(&counting) as Arc<dyn Bucket>;
+    let (engine, _watch) = watching(&bucket).await;
+    write(&engine, upsert([(1, 10)])).await;
+    sleep_ms(2 * INTERVAL_MS).await;
+    put_store_record(&bucket, 2).await;
+    sleep_ms(2 * INTERVAL_MS).await;
+    assert!(!engine.ready());
+    let before = counting.snapshot();
+    let world = world_on(Arc::clone(&bucket), 2);
+    let options = BackgroundOptions::default();
+    let background = engine.jobs().start(world, options, ModelLoading::AtStart);
+    sleep_ms(2 * INTERVAL_MS).await;
+    // The last hint would name the unflushed row.
+    background.finish().await;
+    assert_eq!(counting.snapshot() - before, StoreCounts::default());
 }
 
 #[tokio::test(start_paused = true)]
