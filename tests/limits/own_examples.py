@@ -186,10 +186,10 @@ def template(route):
 
 
 def derived_examples():
-    """The routes without a body need no example by hand."""
+    """The routes that require no body need no example by hand."""
     written = {template(example.route) for example in WRITTEN}
     for route, operation in operations().items():
-        if route not in written and "requestBody" not in operation:
+        if route not in written and not operation.get("requestBody", {}).get("required"):
             names = [parameter["name"] for parameter in operation.get("parameters", [])]
             parameters = {name: PARAMETERS[name] for name in names if name in PARAMETERS}
             needs = next((needs for part, needs in NEEDS.items() if part in route), None)

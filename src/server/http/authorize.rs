@@ -1,6 +1,6 @@
 //! The middleware that authenticates a request and checks its route's permission and parameters, before the body is parsed or the store is read.
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequestParts, MatchedPath, RawPathParams, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -15,7 +15,7 @@ use super::extract::LogLabel;
 use super::headers::{bearer, check_headers};
 use super::permission::Permission;
 use super::routes::routes_of;
-use super::table::Route;
+use super::table::{EMPTY_BODY_BYTES_MAX, Route};
 use super::{AppState, browser};
 use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
@@ -66,7 +66,7 @@ pub(super) async fn authorize(
         return next_handler.run(request).await;
     }
     let route = route_of(&request);
-    let (mut parts, body) = request.into_parts();
+    let (mut parts, mut body) = request.into_parts();
     let caller = match state.authenticate(bearer(&parts.headers)).await {
         Ok(caller) => caller,
         Err(error) => return refuse(error, &parts.headers, body, ANONYMOUS_BYTES_MAX).await,
@@ -78,7 +78,10 @@ pub(super) async fn authorize(
     let mut admission = admit(&caller, permission, &mut parts).await;
     if let Some(route) = route {
         let Ok(parameters) = Parameters::from_request_parts(&mut parts, &state).await;
-        let body_bytes = axum::body::HttpBody::size_hint(&body).lower();
+        let mut body_bytes = body.size_hint().lower();
+        if admission.is_ok() && route.refuses_body() && body.size_hint().exact().is_none() {
+            body_bytes = Box::pin(measure_unwanted(&mut body)).await;
+        }
         admission = admission.and_then(|()| route.check_options(&parameters, body_bytes));
     }
     let mut response = match admission {
@@ -89,6 +92,23 @@ pub(super) async fn authorize(
         describe_rate(response.headers_mut(), &rate);
     }
     response
+}
+
+/// Reads a body of undeclared length, such as a chunked one, until it ends or is not empty. A broken or stalled body is not empty.
+async fn measure_unwanted(body: &mut Body) -> u64 {
+    let mut frames = std::mem::take(body).into_data_stream().fuse();
+    let measurement = async {
+        let mut n_bytes = 0;
+        while n_bytes <= EMPTY_BODY_BYTES_MAX
+            && let Some(frame) = frames.next().await
+        {
+            n_bytes += frame.ok()?.len() as u64;
+        }
+        Some(n_bytes)
+    };
+    let n_bytes = within_ms(DISCARD_MS, measurement).await.flatten();
+    *body = Body::from_stream(frames);
+    n_bytes.unwrap_or(u64::MAX)
 }
 
 /// Responds with an error after discarding up to `bytes_max` of the body.

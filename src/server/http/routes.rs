@@ -111,10 +111,11 @@ macro_rules! parameter_names {
     };
 }
 
-/// Whether a row has a call `.body` or `.file`.
+/// Whether a row has a call `.body`, `.optional_body` or `.file`.
 macro_rules! takes_body {
     () => { false };
     (. body $($rest:tt)*) => { true };
+    (. optional_body $($rest:tt)*) => { true };
     (. file $($rest:tt)*) => { true };
     ($other:tt $($rest:tt)*) => { takes_body!($($rest)*) };
 }
@@ -413,19 +414,19 @@ fn table() -> Table {
             .query("namespace", &text()).body::<VecStoreQuery>().reply::<VecStoreResults>(200)
         }
         DELETE VS_DELETE, InBody(Write), vecstore::delete, "vecstoreDelete", "Deletes a record (VecStore)." {
-            .query("namespace", &text()).reply::<Map<String, Value>>(200)
+            .query("namespace", &text()).optional_body::<Map<String, Value>>().reply::<Map<String, Value>>(200)
         }
         DELETE EXPORT_PAGES, InBody(Write), vecstore::delete, "vecstoreDeleteVector", "Deletes the record whose id is in the path (VecStore)." {
-            .query("namespace", &text()).reply::<Map<String, Value>>(200)
+            .query("namespace", &text()).optional_body::<Map<String, Value>>().reply::<Map<String, Value>>(200)
         }
         POST VS_SOFT_DELETE, InBody(Write), vecstore::soft_delete, "vecstoreSoftDelete", "Hides a record (VecStore)." {
-            .query("namespace", &text()).reply::<Map<String, Value>>(200)
+            .query("namespace", &text()).optional_body::<Map<String, Value>>().reply::<Map<String, Value>>(200)
         }
         POST VS_RESTORE, InBody(Write), vecstore::restore, "vecstoreRestore", "Undoes a soft delete (VecStore)." {
-            .query("namespace", &text()).reply::<Map<String, Value>>(200)
+            .query("namespace", &text()).optional_body::<Map<String, Value>>().reply::<Map<String, Value>>(200)
         }
         POST VS_COMPACT, InBody(Write), vecstore::compact, "vecstoreCompact", "Purges soft-deleted records (VecStore)." {
-            .query("namespace", &text()).reply::<Map<String, Value>>(200)
+            .query("namespace", &text()).optional_body::<Map<String, Value>>().reply::<Map<String, Value>>(200)
         }
         GET VS_STATS, InBody(Inspect), vecstore::stats, "vecstoreStats", "Counts records (VecStore)." {
             .query("namespace", &text()).reply::<Map<String, Value>>(200)

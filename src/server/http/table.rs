@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 pub(super) const OVERLOAD_PARAMETER: &str = "stainless_overload";
 
 /// The length of `null`. Clients send that or `{}` where there is nothing to say.
-const EMPTY_BODY_BYTES_MAX: u64 = 4;
+pub(super) const EMPTY_BODY_BYTES_MAX: u64 = 4;
 
 /// A method on a path, and the permission that it needs.
 #[derive(Debug, Clone)]
@@ -35,14 +35,22 @@ pub struct Route {
 }
 
 impl Route {
+    fn is_change(&self) -> bool {
+        self.method != Method::GET && self.permission.exceeds_reading()
+    }
+
+    pub(super) fn refuses_body(&self) -> bool {
+        self.is_change() && !self.takes_body
+    }
+
     /// Refuses the parameters and the body that a change would ignore, such as `dry_run`. Errors: `InvalidRequest`.
     pub(super) fn check_options(&self, parameters: &Parameters, body_bytes: u64) -> Result<()> {
-        if self.method == Method::GET || !self.permission.exceeds_reading() {
+        if !self.is_change() {
             return Ok(());
         }
         let options = parameters.without(OVERLOAD_PARAMETER);
         options.only(self.parameter_names)?;
-        if !self.takes_body && body_bytes > EMPTY_BODY_BYTES_MAX {
+        if self.refuses_body() && body_bytes > EMPTY_BODY_BYTES_MAX {
             return Err(Error::invalid(format!(
                 "`{} {}` takes no body, and would ignore its options: leave the body out",
                 self.method, self.path
@@ -83,8 +91,7 @@ impl Table {
     pub(super) fn set_last_options(&mut self, names: &'static [&'static str], takes_body: bool) {
         let route = self.routes.last_mut().expect("a route was just added");
         route.parameter_names = names;
-        // VecStore's routes take this parameter in a body too.
-        route.takes_body = takes_body || names.contains(&"namespace");
+        route.takes_body = takes_body;
     }
 
     #[cfg(test)]

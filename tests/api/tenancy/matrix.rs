@@ -1,10 +1,12 @@
 //! Every route of the router, by every kind of key and every status. A new route fails here until it is classified.
 
+use axum::body::Body;
 use elacsym::http::{Route, routes};
+use futures::stream;
 use serde_json::{Value, json};
 
 use super::tokens::Issuer;
-use super::{KEYS, OPERATOR, Server, all_rows, upsert};
+use super::{KEYS, OPERATOR, Server, all_rows, request_as, upsert};
 
 /// Text that only hidden documents and attributes contain.
 const HIDDEN: &str = "classified";
@@ -311,6 +313,17 @@ async fn every_route_that_changes_anything_refuses_an_unknown_parameter() {
     ] {
         let reply = server.call(OPERATOR, "DELETE", path, json!({"dry_run": true}));
         reply.await.refused(400, "takes no body");
+    }
+    for (chunks, status) in [
+        (&["{", "\"dry_run\"", ": true}"][..], 400),
+        (&["{", "}"][..], 200),
+        (&[][..], 200),
+    ] {
+        let mut request = request_as(OPERATOR, "POST", "/v1/namespaces/t/flush", Value::Null);
+        let frames = Vec::from_iter(chunks.iter().copied().map(Ok::<_, std::io::Error>));
+        *request.body_mut() = Body::from_stream(stream::iter(frames));
+        let reply = server.send(request).await;
+        assert_eq!(reply.status, status, "{chunks:?}: {}", reply.text);
     }
     for (parameter, status, n_rows) in [
         ("dry_run=true", 400, 2),

@@ -102,6 +102,12 @@ impl Operation<'_> {
         self
     }
 
+    pub(in crate::http) fn optional_body<T: JsonSchema>(&mut self) -> &mut Self {
+        self.body::<T>();
+        self.json["requestBody"]["required"] = json!(false);
+        self
+    }
+
     /// Adds an alternative to the body.
     pub(in crate::http) fn or<T: JsonSchema>(&mut self) -> &mut Self {
         let schema = &mut self.json["requestBody"]["content"]["application/json"]["schema"];
