@@ -99,8 +99,15 @@ async fn run(client: &Client, command: &NsCommand) -> Result<()> {
         NsCommand::Undelete { namespace, .. } => {
             let restored = open(namespace)?;
             restored.undelete().await?;
-            let n_rows = &restored.metadata().await?["approx_row_count"];
-            println!("restored `{namespace}`, the last one deleted under that name: {n_rows} rows");
+            let summary = format!("restored `{namespace}`, the last one deleted under that name");
+            // The undelete has succeeded, and a repetition would be refused.
+            match restored.metadata().await {
+                Ok(metadata) => println!("{summary}: {} rows", metadata["approx_row_count"]),
+                Err(error) => {
+                    println!("{summary}");
+                    eprintln!("its rows could not be counted: {}", error.chain());
+                }
+            }
         }
     }
     Ok(())

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::files::{folder, import, rows_of};
 use super::sources::{import_in, stored};
 use super::{done, run};
+use crate::models::mock::serve;
 use crate::process::ServerProcess;
 
 fn told(dir: &Path, arguments: &str) -> (bool, String) {
@@ -99,6 +100,24 @@ fn deleted_namespace_comes_back_once_the_stray_one_of_its_name_is_purged() {
     expect(dir, "ns delete t --purge", true, &["permanently"]);
     expect(dir, "ns undelete t", true, &["restored"]);
     assert_eq!(told(dir, "export t").1.matches("\"id\"").count(), 3);
+}
+
+#[tokio::test]
+async fn undelete_succeeds_although_the_rows_cannot_be_counted() {
+    let dir = folder(&[]);
+    let undelete = axum::routing::post(async || r#"{"status": "OK"}"#);
+    let app = axum::Router::new().route("/v1/namespaces/t/undelete", undelete);
+    let (url, _server) = serve(app).await;
+    let mut command = elacsym(dir.path(), &format!("ns undelete t --url {url}"));
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("it starts");
+    while child.try_wait().expect("a status").is_none() {
+        sleep_ms(10).await;
+    }
+    let output = child.wait_with_output().expect("its output");
+    assert!(output.status.success(), "{output:?}");
+    assert!(output.stdout.starts_with(b"restored `t`"), "{output:?}");
+    assert!(output.stderr.starts_with(b"its rows"), "{output:?}");
 }
 
 #[test]
