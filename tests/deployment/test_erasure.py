@@ -14,6 +14,9 @@ DEADLINE_SECONDS = 24
 @pytest.mark.parametrize("is_requested", [True, False])
 def test_vector_leaves_the_bucket_and_both_disk_caches(processes, store, tmp_path, is_requested):
     settings = store.settings | {"ELACSYM_CACHE__DISK_SIZE": "512MiB", "ELACSYM_VECTOR_INDEX__MIN_ROWS": "100"}
+    if not is_requested:
+        # The bucket records the periods of its first servers, and they must fit into the deadline.
+        settings |= {"ELACSYM_RETENTION__HISTORY": "1s", "ELACSYM_GC__UNDELETE_GRACE": "1s"}
     caches = [tmp_path / "first", tmp_path / "second"]
 
     def start(**more):
@@ -38,17 +41,11 @@ def test_vector_leaves_the_bucket_and_both_disk_caches(processes, store, tmp_pat
         assert servers[0].post("/v1/namespaces/books/erase", {"ids": [999]})["remaining"] == []
         eventually(lambda: holders() == [], 20)
     else:
-        servers = start(
-            ELACSYM_RETENTION__ERASURE_DEADLINE=f"{DEADLINE_SECONDS}s",
-            ELACSYM_RETENTION__HISTORY="1s",
-            ELACSYM_GC__UNDELETE_GRACE="1s",
-        )
+        servers = start(ELACSYM_RETENTION__ERASURE_DEADLINE=f"{DEADLINE_SECONDS}s")
         servers[0].post("/v2/namespaces/books", {"deletes": [999]})
         time.sleep(DEADLINE_SECONDS)
         eventually(lambda: holders() == [], 20)
     for server in servers:
         assert server.ids() == list(range(200))
         assert len(server.nearest()["rows"]) == 5
-        # The first servers have recorded the default periods, which the deadline cuts short.
-        warnings = [line for line in server.log().splitlines() if "WARN" in line]
-        assert [line for line in warnings if "records a longer period" not in line] == []
+        assert "WARN" not in server.log()
