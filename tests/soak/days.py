@@ -59,6 +59,12 @@ class WallClock:
         }
 
 
+def remove_shared_memory(process):
+    """Removes what libfaketime leaves behind when a process is killed."""
+    for name in ("faketime_shm", "sem.faketime_sem"):
+        Path(f"/dev/shm/{name}_{process.pid}").unlink(missing_ok=True)
+
+
 class DatedStore(Proxy):
     """Dates MinIO's objects and responses by a wall clock, which MinIO cannot read, and injects each phase's fault."""
 

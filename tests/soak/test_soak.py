@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from bucket import Census
-from days import DAY_SECONDS, HOUR_SECONDS, PHASES, DatedStore, Days, WallClock
+from days import DAY_SECONDS, HOUR_SECONDS, PHASES, DatedStore, Days, WallClock, remove_shared_memory
 from fleet import ALARMS, CACHES, SPED_UP, WORK, describe, serve, totals
 from load import N_QUIET_NAMESPACES, Load
 from model import Namespace
@@ -82,6 +82,8 @@ def store(processes, bucket, seed):
     with DatedStore(bucket.address, WallClock(processes.folder), seed) as store:
         yield store
         store.shutdown()
+    for process in processes.started:
+        remove_shared_memory(process)
 
 
 def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, bucket, store, seed, show):
