@@ -110,7 +110,7 @@ part_tests() {
 
 # The suites. With --full, each of them also checks all of `src`.
 
-part python change src/{python,api,documents,store/runtime} "${http[@]}" pyproject.toml deploy/release tests/{python,guides,client/python} \
+part python change src/{python,api,documents,store/runtime} "${http[@]}" pyproject.toml deploy/release tests/{python,guides,client/python,golden/namespace} \
     "${processes[@]}"
 part_python() {
     if [[ "$level" == release ]]; then
@@ -175,7 +175,7 @@ part_postgres() {
 }
 
 part analytics change 'src/*iceberg*' src/core/format/segment src/engine/maintain/{collect,orphans}.rs src/exporter docs/analytics.md \
-    tests/{analytics,guides} "${processes[@]}"
+    tests/{analytics,guides,golden/namespace} "${processes[@]}"
 part_analytics() {
     if [[ "$level" != change ]]; then
         need_services
@@ -225,7 +225,7 @@ part_exhaustive() {
         ELACSYM_TEST_REFEREE=300000 cargo test --test api -- places:: recall::filters referee::
 }
 
-part guards full "${engine[@]}" src/api "${http[@]}" tests/api
+part guards full "${engine[@]}" src/api "${http[@]}" tests/{api,golden/namespace}
 part_guards() {
     # One at a time, since they time the responses of another namespace.
     step "at full size" env ELACSYM_TEST_PROMPT=1 ELACSYM_TEST_GROWTH=full \

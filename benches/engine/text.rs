@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use arrow_array::{Array, ArrayRef, RecordBatch, StringArray, UInt64Array};
-use elacsym_engine::index::{TextDetail, build_text};
+use elacsym_engine::index::build_text;
 use elacsym_engine::query::request::{Query, RankBy, ScoreExpr};
 use elacsym_engine::rows::layout;
 use elacsym_engine::text::Analyzer;
@@ -43,13 +43,9 @@ fn index(texts: &str) {
     let rows = RecordBatch::try_new(layout::arrow_schema(&schema), columns).expect("rows");
     let began = Instant::now();
     let mut analyzer = Analyzer::new(&Analysis::default());
-    let made = build_text(
-        &[rows],
-        AttrId(0),
-        TextDetail::Positions,
-        0,
-        |texts, each| analyzer.tokenize(texts, each),
-    );
+    let made = build_text(&[rows], AttrId(0), 0, |texts, each| {
+        analyzer.tokenize(texts, each)
+    });
     let taken = began.elapsed().as_secs_f64();
     assert!(made.expect("an index").index.n_tokens() > 0);
     println!("{taken}");

@@ -47,7 +47,6 @@ impl Index {
             rows,
             seed: 1,
             memory_bytes: BUILD_MEMORY_BYTES,
-            max_leaves: 1 << 30,
         };
         let numbers = Vec::from_iter(0..rows);
         Self {

@@ -4,6 +4,7 @@ import json
 import subprocess
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 from processes import BINARY, OPENER, OPERATOR_KEY, WITH_KEYS, Server
 from pyarrow.fs import FileSelector, LocalFileSystem
@@ -40,6 +41,14 @@ class Store:
         """Returns the size of each object whose path contains `part`."""
         entries = self.files.get_file_info(FileSelector(self.path, recursive=True))
         return {entry.path: entry.size for entry in entries if entry.is_file and part in entry.path}
+
+    def copy_from(self, folder):
+        for file in filter(Path.is_file, folder.rglob("*")):
+            path = f"{self.path}/{file.relative_to(folder)}"
+            if not self.address:
+                Path(path).parent.mkdir(parents=True, exist_ok=True)
+            with self.files.open_output_stream(path, compression=None) as target:
+                target.write(file.read_bytes())
 
     def read(self, path):
         with self.files.open_input_file(path) as file:

@@ -5,6 +5,7 @@ import io
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import duckdb
 import numpy as np
@@ -143,15 +144,7 @@ def test_filters_skip_files_by_their_statistics(node, readers):
 
 
 def test_older_segments_are_refused_until_they_are_rewritten(processes, store):
-    old_node = Node(processes, store, "--set=wal.format_level=5")
-    for id in range(3):
-        rows = [{"id": id, "tags": ["a"], "vector": [id, 1]}, {"id": 10 + id, "vector": [0, 1]}]
-        old_node.send("notes", upsert_rows=rows, deletes=[9 + id], distance_metric="cosine_distance")
-        old_node.run("notes", "flush")
-    old_node.run("notes", "snapshots", name="old")
-    assert "wal.format_level" in old_node.command("export", "notes", "--format=iceberg", "--rewrite", status=1).stderr
-    old_node.stop()
-
+    store.copy_from(Path(__file__).parents[1] / "golden/namespace/v1/arrow-dialect")
     node = Node(processes, store)
     readers, export = Readers(node), Export(node, "notes")
     with pytest.raises(BadRequestError, match="elacsym export notes --format iceberg --rewrite"):

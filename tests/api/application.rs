@@ -248,18 +248,16 @@ async fn random_phrases_match_a_plain_model_in_old_segments_new_ones_and_the_tai
     let words = |count: usize| Vec::from_iter((0..count).map(|_| WORDS[below(WORDS.len())]));
     let mut texts = vec![Vec::new(); 900];
     let mut rig = Rig::with(without_merges);
-    let schema = json!({"text": {"type": "string", "full_text_search": true}});
-    // Each place replaces some rows of the one before it.
-    for (ids, level) in [(0..400, Some(9)), (350..750, Some(10)), (700..900, None)] {
-        rig = rig.another_with(|options| options.format_level = level.unwrap_or(10));
+    let mut draw_rows = |ids: Range<usize>| {
         ids.clone().for_each(|id| texts[id] = words(1 + below(12)));
-        let rows = Vec::from_iter(ids.map(|id| json!({"id": id, "text": texts[id].join(" ")})));
-        rig.write(json!({"upsert_rows": rows, "schema": schema}))
-            .await;
-        if level.is_some() {
-            rig.post("flush").await;
-        }
-    }
+        Value::from_iter(ids.map(|id| json!({"id": id, "text": texts[id].join(" ")})))
+    };
+    rig.load_golden("phrases").await;
+    assert_eq!(rig.documents("t").await, draw_rows(0..400));
+    // Each place replaces some rows of the one before it.
+    rig.write(json!({"upsert_rows": draw_rows(350..750)})).await;
+    rig.post("flush").await;
+    rig.write(json!({"upsert_rows": draw_rows(700..900)})).await;
     for n_rewrites in [0, 1, 0] {
         for _ in 0..40 {
             let (phrase, slop) = (words(2 + below(3)), below(6).saturating_sub(2));

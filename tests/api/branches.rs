@@ -398,26 +398,6 @@ async fn invalid_branch_or_copy_request_is_refused_with_the_cause_and_changes_no
         rig.metric(r#"elacsym_history_operations_total{operation="branch",result="refused"}"#),
         2.0
     );
-    let older = Rig::with(|options| options.format_level = 4);
-    fill(&older).await;
-    older
-        .refused(
-            "POST",
-            "/v2/namespaces/b",
-            json!({"branch_from_namespace": "t"}),
-            400,
-            "`wal.format_level` 5",
-        )
-        .await;
-    older
-        .refused(
-            "POST",
-            "snapshots",
-            json!({"name": "s"}),
-            400,
-            "`wal.format_level` 5",
-        )
-        .await;
 }
 
 #[tokio::test]

@@ -58,15 +58,12 @@ async fn feed_equals_the_diff_of_full_reads_across_maintenance_loads_and_restore
     for seed in 0..8 {
         let entropy = SeededEntropy::new(seed);
         let below = |bound: u64| (entropy.next_u128() % u128::from(bound)) as u64;
-        // Segments of level 2 have no row versions.
-        let mut rig = Rig::with(|options| {
-            options.history_ms = u64::MAX;
-            match seed {
-                0 => options.format_level = 2,
-                1 => options.format_level = 5,
-                _ => {}
-            }
-        });
+        let mut rig = Rig::with(|options| options.history_ms = u64::MAX);
+        match seed {
+            0 => rig.load_golden("unversioned").await,
+            1 => rig.load_golden("arrow-dialect").await,
+            _ => {}
+        }
         let filters = [Value::Null, json!(["n", "Lt", 2])];
         let mut states = vec![(json!({"seq": 0}), [BTreeMap::new(), BTreeMap::new()])];
         rig.write(json!({"upsert_rows": [{"id": 0, "n": 0}]})).await;
@@ -76,7 +73,7 @@ async fn feed_equals_the_diff_of_full_reads_across_maintenance_loads_and_restore
                 .take(1 + below(6) as usize)
                 .map(|id| json!({"id": id, "n": below(4)}))
                 .collect();
-            match below(if seed == 0 { 7 } else { 10 }) {
+            match below(10) {
                 0 => drop(rig.post("flush").await),
                 1 => compact(&rig, "t").await,
                 2 => rig.restart().await,

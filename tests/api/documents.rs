@@ -3,7 +3,7 @@
 use futures::future::join;
 use serde_json::{Value, json};
 
-use super::rig::{QUERY, Rig, WRITE, assert_includes};
+use super::rig::{QUERY, Rig, assert_includes};
 use super::{request, send};
 
 async fn three() -> Rig {
@@ -448,32 +448,4 @@ async fn soft_deleted_rows_match_delete_by_filter_but_not_patch_by_filter() {
         assert_eq!(rig.all_ids().await, [1]);
         assert_eq!(rig.get("documents/1").await["m"], Value::Null);
     }
-}
-
-#[tokio::test]
-async fn server_at_an_older_format_level_refuses_what_older_servers_would_misread() {
-    let rig = Rig::with(|options| options.format_level = 3);
-    rig.write(json!({"upsert_rows": [{"id": 1}]})).await;
-    rig.refused(
-        "POST",
-        "documents/1/soft-delete",
-        Value::Null,
-        400,
-        "`wal.format_level` 4",
-    )
-    .await;
-    for row in [
-        json!({"id": 2, "$ttl_seconds": 5}),
-        json!({"id": 2, "address": {"city": "Oslo"}}),
-    ] {
-        rig.refused(
-            "POST",
-            WRITE,
-            json!({"upsert_rows": [row]}),
-            400,
-            "`wal.format_level` 4",
-        )
-        .await;
-    }
-    rig.ok("PATCH", "documents/1", json!({"n": 1})).await;
 }

@@ -325,7 +325,7 @@ async fn revoked_key_closes_its_namespace_within_the_recheck_and_no_other() {
 
 #[tokio::test]
 async fn key_that_is_not_allowed_usable_or_well_formed_is_refused_and_changes_nothing() {
-    let (mut rig, store) = rig();
+    let (rig, store) = rig();
     store.revoked.lock().insert("own-disabled".to_owned());
     rig.write_to("t-plain", rows(0..1, Value::Null)).await;
     rig.post("/v1/namespaces/t-plain/flush").await;
@@ -397,16 +397,6 @@ async fn key_that_is_not_allowed_usable_or_well_formed_is_refused_and_changes_no
         )
         .await;
     }
-    let older = rig.another_with(|options| options.format_level = 14);
-    older
-        .refused(
-            "POST",
-            WRITE,
-            rows(0..1, under("own-1")),
-            400,
-            "`wal.format_level` 15",
-        )
-        .await;
     assert_eq!(rig.keys("").await, keys);
     let directory = Rig::with(|options| options.encryption.allowed_keys = vec!["*=*".to_owned()]);
     directory

@@ -10,7 +10,7 @@ use elacsym::types::NamespaceName;
 use serde_json::{Value, json};
 
 use super::branches::{books, compact, fill};
-use super::rig::{Rig, START, assert_includes, forgetful};
+use super::rig::{GOLDEN_DELAY_MS, Rig, START, assert_includes, forgetful};
 
 const TABLES: &str = "/iceberg/v1/namespaces/default/tables";
 const TABLE: &str = "/iceberg/v1/namespaces/default/tables/t";
@@ -219,23 +219,9 @@ async fn expiry_without_a_commit_gives_a_new_snapshot() {
 
 #[tokio::test]
 async fn outdated_segments_are_refused_until_each_is_rewritten() {
-    let (mut old_rig, _) = dated_rig(|options| {
-        forgetful(options);
-        options.format_level = 5;
-    });
-    fill(&old_rig).await;
-    old_rig.post("flush").await;
-    old_rig
-        .refused(
-            "POST",
-            "compact?rewrite=1",
-            Value::Null,
-            400,
-            "wal.format_level",
-        )
-        .await;
-    let rig = old_rig
-        .another_with(|options| options.format_level = EngineOptions::default().format_level);
+    let (rig, bucket) = dated_rig(forgetful);
+    bucket.pass_ms(GOLDEN_DELAY_MS as i64);
+    rig.load_golden("arrow-dialect").await;
     let documents = rig.documents("t").await;
     for n_left in ["3", "1"] {
         let (status, refusal) = rig.call("GET", TABLE, Value::Null).await;
@@ -251,7 +237,7 @@ async fn outdated_segments_are_refused_until_each_is_rewritten() {
         );
     }
     assert_eq!(rig.post("compact?rewrite=2").await["triggered"], false);
-    assert_eq!(summary(&rig.get(TABLE).await, "main")["elacsym.rows"], "67");
+    assert_eq!(summary(&rig.get(TABLE).await, "main")["elacsym.rows"], "28");
     assert_eq!(rig.documents("t").await, documents);
 }
 

@@ -215,18 +215,6 @@ async fn invalid_declarations_values_and_filters_are_refused() {
         .await;
     }
     assert_eq!(stored_values(&rig, "t").await, values());
-    let older = Rig::with(|options| options.format_level = 12);
-    let (status, answer) = older
-        .call(
-            "POST",
-            WRITE,
-            json!({"schema": {"meta": "json"}, "upsert_rows": [{"id": 1}]}),
-        )
-        .await;
-    assert!(
-        status >= 400 && answer.to_string().contains("format_level"),
-        "{answer}"
-    );
 }
 
 #[tokio::test]

@@ -166,7 +166,7 @@ async fn encoding_is_never_shown_and_follows_patches_merges_and_undo() {
 
 #[tokio::test]
 async fn invalid_lists_declarations_and_queries_name_their_cause() {
-    let mut rig = load("cosine_distance", false, &random_lists(5, 2)).await;
+    let rig = load("cosine_distance", false, &random_lists(5, 2)).await;
     let row = |tokens: Value| json!({"upsert_rows": [{"id": 1, "tokens": tokens}]});
     let rank = |vector: Value| json!({"rank_by": ["tokens", "ANN", vector], "limit": 1});
     for (path, body, part) in [
@@ -223,17 +223,6 @@ async fn invalid_lists_declarations_and_queries_name_their_cause() {
     ] {
         rig.refused("POST", path, body, 400, part).await;
     }
-    let older = rig.another_with(|options| options.format_level = 6);
-    let body = json!({"schema": schema(2, false), "distance_metric": "dot_product", "upsert_rows": [{"id": 1}]});
-    older
-        .refused(
-            "POST",
-            "/v2/namespaces/u",
-            body,
-            400,
-            "`wal.format_level` 7",
-        )
-        .await;
 }
 
 #[tokio::test]

@@ -57,6 +57,9 @@ mod memory;
 mod merges;
 mod models;
 mod nested;
+#[allow(dead_code, reason = "shared with the tests of golden files")]
+#[path = "../compat/objects.rs"]
+mod objects;
 mod openapi;
 mod places;
 mod positions;

@@ -148,14 +148,4 @@ async fn malformed_positions_are_refused() {
         "at most 16384",
     )
     .await;
-    let older = Rig::with(|options| options.format_level = 13);
-    older
-        .refused(
-            "POST",
-            WRITE,
-            moving(1, json!({}), json!({"offset": 1})),
-            400,
-            "`wal.format_level` 14",
-        )
-        .await;
 }

@@ -1,5 +1,6 @@
 //! A server with a manual clock on a store that outlives it, for tests of one namespace, `t`.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
@@ -13,10 +14,14 @@ use elacsym::telemetry::Metrics;
 use elacsym::types::Timestamp;
 use serde_json::{Value, json};
 
+use super::objects::read_all;
 use super::{app_over, request, send};
 
 /// The start of every test, in Unix seconds: 2026-01-01.
 pub(super) const START: u64 = 1_767_225_600;
+
+/// The time from [`START`] until all stores of [`Rig::load_golden`] were written.
+pub(super) const GOLDEN_DELAY_MS: u64 = 375 * 86_400_000;
 
 /// A clock that stands at [`START`].
 pub(super) fn starting_clock() -> Arc<ManualClock> {
@@ -80,6 +85,14 @@ impl Rig {
             metrics,
             options,
             seed,
+        }
+    }
+
+    /// Fills the empty store with one of an older format level, which `tests/golden/namespace/v1.md` describes.
+    pub(super) async fn load_golden(&self, name: &str) {
+        self.clock.advance_ms(GOLDEN_DELAY_MS);
+        for (key, bytes) in read_all(&Path::new("tests/golden/namespace/v1").join(name)) {
+            self.store.put(&key, bytes.into()).await.expect("a put");
         }
     }
 

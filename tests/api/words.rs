@@ -439,22 +439,6 @@ async fn stop_words_are_removed_in_any_spelling_and_keep_their_positions() {
 }
 
 #[tokio::test]
-async fn stop_words_that_older_servers_lack_need_their_format_level() {
-    let mut rig = super::rig::Rig::new();
-    let older = rig.another_with(|options| options.format_level = 8);
-    let write = |language: &str| json!({"upsert_rows": rows(&["ve"]), "schema": searched(json!({"language": language, "remove_stopwords": true}))});
-    older.write(write("german")).await;
-    let part = "need `wal.format_level` 9, found 8";
-    older
-        .refused("POST", super::rig::WRITE, write("turkish"), 400, part)
-        .await;
-    rig.write(write("turkish")).await;
-    let query = json!({"filters": ["x", "ContainsAnyToken", "ve"], "limit": 1});
-    rig.in_every_place(async |rig| assert!(rig.ids(query.clone()).await.is_empty()))
-        .await;
-}
-
-#[tokio::test]
 async fn stem_makes_no_whole_value_of_a_row_that_has_the_word_and_possessives_are_corrected() {
     let rows = [
         json!({"id": 1, "title": "Gardeners", "tags": ["garden", "spade"]}),

@@ -3,20 +3,23 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use elacsym::error::ErrorKind;
+use elacsym::error::{Code, ErrorKind};
+use elacsym::format::frame;
 use elacsym::format::segment::columns::read_all;
 use elacsym::format::segment::{
     BlockSums, ColumnRead, Footer, FooterRef, InlineExecutor, SUM_BLOCK_BYTES, SealedSegment,
-    SharedClusters, seal, seal_at_level,
+    SharedClusters, object_ref, reindex, seal,
 };
+use elacsym::lsm::{Deletions, Segment, SegmentId};
 use elacsym::rows::{self, RowsBuilder};
 use elacsym::types::{
     AttrId, AttributeType, Bound, DistanceMetric, DocId, IdKind, NamespaceSchema, ScalarType,
-    Timestamp, Value, VectorElement,
+    Timestamp, Value, VectorElement, WalSeq,
 };
 use uuid::Uuid;
 
 use super::goldens;
+use super::strange::reseal;
 
 /// An attribute of each type, with values for two rows; a third row has none.
 fn attributes() -> Vec<(&'static str, AttributeType, [Value; 2])> {
@@ -149,17 +152,6 @@ pub(crate) fn sealed() -> SealedSegment {
     seal(&[batch()], &schema()).expect("the rows can be sealed")
 }
 
-fn sealed_at_level_6() -> SealedSegment {
-    seal_at_level(
-        &[batch()],
-        &schema(),
-        &SharedClusters::default(),
-        6,
-        &InlineExecutor,
-    )
-    .expect("the rows can be sealed")
-}
-
 pub(crate) fn footer_of(sealed: &SealedSegment) -> &[u8] {
     &sealed.index[sealed.footer.offset as usize..]
 }
@@ -197,7 +189,7 @@ struct Files {
 }
 
 impl Files {
-    fn golden(version: &str, sealed: fn() -> SealedSegment) -> Self {
+    fn golden(version: &str) -> Self {
         let path = |suffix| format!("tests/golden/segment/{version}.{suffix}");
         // Three files of one seal; which is written first does not matter, as a seal is repeatable within
         // one build.
@@ -219,12 +211,66 @@ impl Files {
 
 #[test]
 fn golden_segment_decodes_to_the_expected_rows() {
-    assert_expected_rows(&Files::golden("v1", sealed));
+    assert_expected_rows(&Files::golden("v1"));
 }
 
 #[test]
 fn golden_segment_of_format_level_6_decodes_to_the_expected_rows() {
-    assert_expected_rows(&Files::golden("v6", sealed_at_level_6));
+    assert_expected_rows(&Files::golden("v6"));
+}
+
+#[test]
+fn rebuilt_index_of_a_golden_segment_decodes_to_the_expected_rows() {
+    for version in ["v1", "v6"] {
+        let files = Files::golden(version);
+        let footer = files.footer();
+        let segment = Segment {
+            id: SegmentId {
+                claim: WalSeq(1),
+                n: 0,
+            },
+            parquet: object_ref("parquet".to_owned(), &files.parquet),
+            index: object_ref("idx".to_owned(), &files.index),
+            footer: files.footer,
+            rows: footer.rows().into(),
+            logical_bytes: footer.logical_bytes(),
+            stats: footer.stats().clone(),
+            unindexed: Vec::new(),
+            texts: None,
+            tenant: None,
+            vector_indexes: Vec::new(),
+            deletions: Deletions::default(),
+        };
+        let rebuilt = reindex(
+            &segment,
+            &files.parquet,
+            &schema(),
+            &SharedClusters::default(),
+            &InlineExecutor,
+        );
+        let rebuilt = rebuilt.expect("the golden documents decode");
+        let files = Files {
+            index: rebuilt.index,
+            footer: rebuilt.footer,
+            ..files
+        };
+        assert_expected_rows(&files);
+        // Its pages stay large, so a rewrite must still find it.
+        assert!(!files.footer().has_current_layout(), "{version}");
+    }
+}
+
+#[test]
+fn footer_is_refused_unless_its_format_level_matches_the_parquet_file() {
+    for (version, other_level) in [("v1", 6_u16), ("v6", 1)] {
+        let files = Files::golden(version);
+        let mut footer = files.index[files.footer.offset as usize..].to_vec();
+        // The level is at this offset of the envelope.
+        footer[10..12].copy_from_slice(&other_level.to_le_bytes());
+        reseal(&mut footer, frame::HEADER_BYTES);
+        let error = Footer::decode("idx", &footer).expect_err("a refusal");
+        assert_eq!(error.code(), Code::UnknownFormat, "{version}");
+    }
 }
 
 fn assert_expected_rows(files: &Files) {
@@ -273,7 +319,7 @@ pub(crate) fn is_whole(sums: &BlockSums, file: &[u8]) -> bool {
 /// Every flipped byte and every truncation of either file is detected.
 #[test]
 fn any_corruption_of_the_golden_segment_is_detected() {
-    let files = Files::golden("v1", sealed);
+    let files = Files::golden("v1");
     let footer = files.footer();
     let offset = files.footer.offset as usize;
     for (sums, good) in [

@@ -17,7 +17,7 @@ const BODY_BYTES_AT: usize = 64;
 const BODY_HASH_AT: usize = 72;
 
 /// Recomputes the header checksum.
-fn reseal(bytes: &mut [u8], header_bytes: usize) {
+pub(crate) fn reseal(bytes: &mut [u8], header_bytes: usize) {
     let (checked, rest) = bytes.split_at_mut(header_bytes - 4);
     rest[..4].copy_from_slice(&crc32c::crc32c(checked).to_le_bytes());
 }

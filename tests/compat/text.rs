@@ -3,7 +3,7 @@
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use elacsym::format::segment::{Footer, FooterRef, SealedSegment, seal};
-use elacsym::index::{TextDetail, build_text, verify_text};
+use elacsym::index::{build_text, verify_text};
 use elacsym::rows::RowsBuilder;
 use elacsym::types::tokens::Occurrence;
 use elacsym::types::{
@@ -74,13 +74,7 @@ fn sums(batch: &RecordBatch) -> Vec<u64> {
             )
         });
     };
-    let made = build_text(
-        std::slice::from_ref(batch),
-        TITLE,
-        TextDetail::Frequencies,
-        0,
-        cut,
-    );
+    let made = build_text(std::slice::from_ref(batch), TITLE, 0, cut);
     made.expect("an index").sums
 }
 

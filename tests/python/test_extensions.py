@@ -3,6 +3,7 @@
 import json
 import pathlib
 import select
+import shutil
 import socket
 import urllib.parse
 
@@ -145,16 +146,15 @@ def test_iceberg_table_has_16_bit_floats_only_on_request(ns):
 
 
 def test_iceberg_table_of_an_older_format_is_rewritten_on_request(tmp_path):
-    with elacsym.open(tmp_path, {"wal.format_level": 5}) as db:
-        db.namespace("books").write(upsert_rows=[{"id": 1, "tags": ["a"]}])
-        db.namespace("books").flush()
+    golden = pathlib.Path(__file__).parents[1] / "golden/namespace/v1/arrow-dialect"
+    shutil.copytree(golden, tmp_path, dirs_exist_ok=True)
     with elacsym.open(tmp_path) as db:
         with pytest.raises(elacsym.BadRequestError, match="rewrite"):
-            db.namespace("books").to_iceberg()
-        assert db.namespace("books").to_iceberg(rewrite=True).endswith(".metadata.json")
+            db.namespace("notes").to_iceberg()
+        assert db.namespace("notes").to_iceberg(rewrite=True).endswith(".metadata.json")
 
 
-def test_distributed_load_refuses_a_low_format_level_and_segments_of_another_load(db):
+def test_distributed_load_refuses_segments_of_another_load(db):
     def upload(upload):
         return _load.send(upload, [(b'{"id": 1}\n', 1)])
 
@@ -163,9 +163,6 @@ def test_distributed_load_refuses_a_low_format_level_and_segments_of_another_loa
     segments = json.dumps(upload(db._native.write_segments("books", parameters, first)))
     with pytest.raises(elacsym.BadRequestError):
         db._native.commit_load("books", second, segments)
-    with elacsym.open(db.url, {"wal.format_level": 7}) as older:
-        with pytest.raises(elacsym.BadRequestError, match="format_level"):
-            older._native.commit_load("books", first, segments)
     assert db.namespace("books").query(**EVERYTHING).rows == []
     db._native.commit_load("books", first, segments)
     assert len(db.namespace("books").query(**EVERYTHING).rows) == 1

@@ -121,6 +121,6 @@ fn is_same_document(
         distance_metric: schema.metric,
         ..WriteBatch::upsert(vec![document])
     };
-    bind(schema, &batch, now, schema.level())
+    bind(schema, &batch, now)
         .is_ok_and(|bound| has_attributes(&bound.schema, &bound.rows, &stored_attributes))
 }

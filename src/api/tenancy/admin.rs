@@ -89,7 +89,6 @@ impl Tenancy {
                 quotas,
                 ..self.default_record(id, now)
             };
-            self.check_level(&tenant)?;
             Ok((AccessChange::PutTenant(tenant.clone()), tenant))
         };
         let tenant = self.log.commit((actor, "create_namespace"), create).await?;
@@ -345,29 +344,10 @@ impl Tenancy {
             if tenant.deleting_since.is_some() {
                 return Err(being_deleted_error(id.as_str()));
             }
-            let old_level = tenant.level();
             change(&mut tenant, now);
-            if tenant.level() > old_level {
-                self.check_level(&tenant)?;
-            }
             Ok((AccessChange::PutTenant(tenant.clone()), tenant))
         };
         self.log.commit(actor_and_action, update).await
-    }
-
-    fn check_level(&self, tenant: &TenantRecord) -> Result<()> {
-        self.check_format_level("`max_tokens_per_hour`", tenant.level())
-    }
-
-    /// Checks that this node may write a record. A server that could not read it would miss all later changes to keys.
-    pub(super) fn check_format_level(&self, subject: &str, needed: u16) -> Result<()> {
-        let level = self.engine.format_level();
-        if needed <= level.max(1) {
-            return Ok(());
-        }
-        Err(Error::invalid(format!(
-            "{subject} needs `wal.format_level` {needed}, found {level}: raise it once all servers on this store are upgraded"
-        )))
     }
 
     /// The record of a tenant, or else the defaults if its namespace exists.

@@ -44,7 +44,6 @@ impl Tenancy {
             name, namespace, ..
         } = change;
         let actor = principal.label();
-        self.check_format_level("an alias", AliasRecord::LEVEL)?;
         self.log.refresh().await?;
         self.log
             .read(|directory| check_target(directory, name, namespace))?;

@@ -81,7 +81,6 @@ impl Tenancy {
         limit: NamespaceLimit,
     ) -> Result<NewKey> {
         check_limit(spec.role, &spec.namespaces, limit)?;
-        self.engine.check_level("the role", spec.role.level())?;
         self.check_hidden_attributes(&spec).await?;
         let new_key = self.auth.create_key(actor, spec).await?;
         let name = &new_key.key.name;

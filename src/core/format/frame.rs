@@ -141,12 +141,6 @@ pub(super) fn open_any<'a>(
     Ok((level, payload))
 }
 
-/// The level that a header states, unverified; `None` if it is cut short or the level is unknown.
-pub fn stated_level(header: &[u8]) -> Option<u16> {
-    let level = u16::from_le_bytes(*header.get(10..)?.first_chunk()?);
-    (header.starts_with(&MAGIC) && level <= NEWEST_LEVEL).then_some(level)
-}
-
 /// Whether the magic, kind and length in the header match. Verifies no checksum.
 pub(super) fn is_complete(kind: ObjectKind, bytes: &[u8]) -> bool {
     let has_kind = bytes.get(8..10) == Some(&(kind as u16).to_le_bytes());

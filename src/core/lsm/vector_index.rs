@@ -92,15 +92,6 @@ impl VectorIndex {
     }
 }
 
-/// The most leaves that a tree may have. Servers from before [`BRANCH_LEVEL`] cannot append to one with more.
-pub fn max_leaves(format_level: u16) -> usize {
-    if format_level >= BRANCH_LEVEL {
-        1 << 30
-    } else {
-        1 << 20
-    }
-}
-
 impl Segment {
     /// Number of rows that no index of `attribute` covers, deleted ones included.
     pub fn rows_without_index(&self, attribute: AttrId) -> u64 {

@@ -1,7 +1,6 @@
 //! Charges a namespace for the calls of models that a request makes.
 
 use super::Catalog;
-use crate::format::usage::Usage;
 use crate::models::ModelMeter;
 use crate::types::NamespaceName;
 
@@ -30,10 +29,7 @@ impl<'a> ModelCharge<'a> {
 
 impl Drop for ModelCharge<'_> {
     fn drop(&mut self) {
-        // Older servers could read no usage record with these counters.
-        if self.catalog.shared.options.format_level >= Usage::MODELS_LEVEL
-            && let Some(namespace) = self.catalog.get(self.name)
-        {
+        if let Some(namespace) = self.catalog.get(self.name) {
             namespace.account.add_models(&self.meter);
         }
     }

@@ -57,7 +57,6 @@ pub(crate) struct Fork {
 impl Catalog {
     /// Checks that a fork may take a name. Errors: `Conflict` with code `namespace_exists`; `InvalidRequest`; `Unavailable`.
     pub(crate) async fn vacancy(&self, name: &NamespaceName) -> Result<Vacancy> {
-        self.shared.options.check_checkpoints()?;
         let (lookup, now) = future::try_join(
             self.resolve_live::<()>(name, None),
             self.shared.drop_marker_time(),

@@ -284,7 +284,7 @@ impl Catalog {
         }
         // The last state stays for good, and no later erasure would find it.
         let has_values = !state.segments.is_empty() || shared.options.erasure_deadline.is_some();
-        if has_values && state.erasure.is_none() && shared.options.format_level >= erasure::LEVEL {
+        if has_values && state.erasure.is_none() {
             let Some(erased_state) = begin_erasure(namespace, &state).await? else {
                 return Ok(Some(ReapOutcome::Held));
             };

@@ -179,16 +179,6 @@ impl Engine {
         self.shared.quotas.set(source);
     }
 
-    /// The newest format level that this node may write.
-    pub fn format_level(&self) -> u16 {
-        self.shared.options.format_level
-    }
-
-    /// Checks that this node may write the format level that `subject` needs. Errors: `InvalidRequest`.
-    pub fn check_level(&self, subject: &str, needed: u16) -> Result<()> {
-        self.shared.options.check_level(subject, needed)
-    }
-
     /// The store.
     pub fn bucket(&self) -> &Arc<dyn Bucket> {
         &self.shared.bucket

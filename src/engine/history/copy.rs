@@ -9,9 +9,9 @@ use crate::boxed;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::format::erasure::ErasureMarker;
-use crate::format::{frame, path};
+use crate::format::path;
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::{Checkpoint, Entry, RestoreSource, State, erasure, settings};
+use crate::lsm::{Checkpoint, Entry, RestoreSource, State, settings};
 use crate::maintain;
 use crate::namespace::{Namespace, NodeState, snapshot_in};
 use crate::types::encryption::Encryption;
@@ -109,7 +109,6 @@ pub(crate) async fn copy_over(
     erasure_limit: Option<WalSeq>,
 ) -> Result<CopyReport> {
     let shared = &namespace.shared;
-    shared.options.check_checkpoints()?;
     maintain::check_writable(namespace, &namespace.live_view().await?.state)?;
     let mut capture = source.capture(shared).await?;
     if let Some(key) = settings::encryption_key(&capture.checkpoint.config)
@@ -177,11 +176,9 @@ async fn join_lineage(
     Ok(seq)
 }
 
-/// Stores an empty marker, unless the bucket is kept at a format level without erasures, whose policy may forbid their prefix.
+/// Stores an empty marker.
 async fn put_marker(shared: &NodeState, name: &NamespaceName, marker: ErasureMarker) -> Result<()> {
-    if shared.options.format_level >= erasure::LEVEL {
-        shared.bucket.put(&marker.key(name), Bytes::new()).await?;
-    }
+    shared.bucket.put(&marker.key(name), Bytes::new()).await?;
     Ok(())
 }
 
@@ -191,7 +188,6 @@ pub(crate) async fn restore_snapshot(
     name: &str,
     includes_erased: bool,
 ) -> Result<CopyReport> {
-    namespace.shared.options.check_checkpoints()?;
     let snapshot = snapshot_in(&namespace.live_view().await?.state, &namespace.name, name)?;
     let checkpoint = Checkpoint::of(&namespace.snapshot_state(snapshot).await?, snapshot.seq);
     let footprint = namespace
@@ -256,9 +252,6 @@ async fn copy_files(
     let (mut transfer, mut restarts, mut file_numbers) =
         (Transfer::default(), TransferRestarts::default(), 0..);
     loop {
-        if shared.options.format_level < frame::NEWEST_LEVEL {
-            shared.options.check_copy(capture.format_level().await?)?;
-        }
         let (id, claim) = match destination {
             Destination::New(name, id) => {
                 shared

@@ -236,7 +236,7 @@ impl History {
     #[boxed]
     pub async fn merge(&self, name: &NamespaceName, request: &Merge) -> Result<MergeReport> {
         let request = Merge {
-            author: self.author(request.author.as_ref()),
+            author: request.author.clone(),
             ..request.clone()
         };
         let report = async {
@@ -263,7 +263,7 @@ impl History {
     pub async fn undo(&self, name: &NamespaceName, request: &Undo) -> Result<UndoReport> {
         let undo = |namespace: Arc<Namespace>| {
             let request = Undo {
-                author: self.author(request.author.as_ref()),
+                author: request.author.clone(),
                 ..request.clone()
             };
             async move {
@@ -299,7 +299,7 @@ impl History {
     ) -> Result<ErasureReport> {
         let erase = |namespace: Arc<Namespace>| {
             let request = Erase {
-                author: self.author(request.author.as_ref()),
+                author: request.author.clone(),
                 ..request.clone()
             };
             let (catalog, progress) = (Arc::clone(&self.catalog), Arc::clone(progress));
@@ -345,11 +345,6 @@ impl History {
     /// Whether a copy from `location` reads the engine's own bucket.
     pub fn is_own(&self, location: &Location) -> bool {
         matches!(location.url(&self.shared.options.remote), Ok(None))
-    }
-
-    fn author(&self, key: Option<&Arc<str>>) -> Option<Arc<str>> {
-        key.filter(|_| self.shared.options.records_authors())
-            .cloned()
     }
 
     fn count_operation<T>(&self, operation: HistoryOperation, outcome: Result<T>) -> Result<T> {

@@ -15,7 +15,7 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::filter::RowMask;
 use crate::format::iceberg::{self, Contents, File, Float16Columns, Snapshot, Table};
 use crate::format::path;
-use crate::format::segment::{FINE_GRAIN_LEVEL, Footer, ICEBERG_LEVEL};
+use crate::format::segment::{Footer, ICEBERG_LEVEL};
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::lsm::{self, Checkpoint, SegmentId, State};
 use crate::maintain::{self, CompactionReport};
@@ -138,21 +138,14 @@ pub(crate) async fn rewrite_outdated(
     namespace: &Arc<Namespace>,
     max_segments: usize,
 ) -> Result<CompactionReport> {
-    let level = namespace.shared.options.format_level;
-    if level < ICEBERG_LEVEL {
-        return Err(Error::invalid(format!(
-            "segments for Iceberg readers need `wal.format_level` {ICEBERG_LEVEL}, found {level}: raise it once all servers on this \
-             store are upgraded"
-        )));
-    }
     let view = namespace.live_view().await?;
     let footers = read_footers(&view).await?;
     let mut segments = outdated_segments(&view, &footers);
-    if segments.is_empty() && level >= FINE_GRAIN_LEVEL {
+    if segments.is_empty() {
         let pairs = view.state.segments.iter().zip(&footers);
         segments.extend(
             pairs
-                .filter(|(_, footer)| !footer.has_fine_grain())
+                .filter(|(_, footer)| !footer.has_current_layout())
                 .map(|(segment, _)| segment.id),
         );
     }

@@ -15,7 +15,7 @@ use crate::boxed;
 use crate::catalog::name::{self, NameBinding};
 use crate::error::{Error, Fact, Result};
 use crate::format::segment::object_ref;
-use crate::format::{corrupt, deletions, frame, path};
+use crate::format::{corrupt, deletions, path};
 use crate::lsm::entry::KeyedRequest;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{BitmapLocation, Checkpoint, Deletions, SegmentId};
@@ -58,29 +58,6 @@ pub(crate) struct Capture {
     pub(super) bucket: Arc<dyn Bucket>,
     /// The files that hold an unflushed tail and exist only in memory.
     pub(super) files_in_memory: BTreeMap<String, Bytes>,
-}
-
-impl Capture {
-    /// The format level that a reader of the copy must support. That of a segment is only in its footer.
-    pub(super) async fn format_level(&self) -> Result<u16> {
-        let mut level = self.checkpoint.level();
-        for segment in &self.checkpoint.segments {
-            let start = segment.footer.offset;
-            let header = start..start.saturating_add(frame::HEADER_BYTES as u64);
-            // The transfer reports a file that is missing or damaged.
-            let header = self
-                .bucket
-                .get_range(&segment.index.path, header)
-                .await?
-                .into_bytes();
-            level = level.max(
-                header
-                    .and_then(|header| frame::stated_level(&header))
-                    .unwrap_or(0),
-            );
-        }
-        Ok(level)
-    }
 }
 
 /// The identity of a file's contents.

@@ -415,11 +415,10 @@ impl UndoRun<'_> {
         ids: &[DocId],
         folds: &[Fold],
     ) -> Result<(Replacement, Commits)> {
-        let is_recorded = self.namespace.shared.options.records_authors();
         let now = self.namespace.shared.clock.now();
         let (mut documents, mut changes) = (Vec::new(), Vec::new());
         for (id, fold) in ids.iter().zip(folds) {
-            let unchanged_version = (is_recorded && fold.has_effect).then(|| fold.revert.actual());
+            let unchanged_version = fold.has_effect.then(|| fold.revert.actual());
             let Some(mut version) = fold.revert.change().or(unchanged_version) else {
                 continue;
             };
@@ -443,7 +442,7 @@ impl UndoRun<'_> {
             schema: Arc::clone(schema),
             documents,
             author: self.request.author.clone(),
-            undo: is_recorded.then(|| Selection::clone(&self.selection)),
+            undo: Some(Selection::clone(&self.selection)),
         };
         Ok((replacement, Commits::from_documents(changes.into_iter())))
     }

@@ -62,7 +62,6 @@ pub(crate) async fn create_snapshot(
     name: &str,
     may_replace: bool,
 ) -> Result<Snapshot> {
-    namespace.shared.options.check_checkpoints()?;
     let check_name = |state: &State| {
         if may_replace {
             Ok(())

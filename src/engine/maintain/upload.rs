@@ -62,12 +62,11 @@ async fn seal_rows(
 ) -> Result<SealedSegment> {
     let n_rows: u64 = batches.iter().map(|batch| batch.num_rows() as u64).sum();
     let shared = clusters_to_share(namespace, view, n_rows).await;
-    let schema = namespace.shared.options.stored_schema(&view.schema);
-    let format_level = namespace.shared.options.format_level;
+    let schema = view.schema.with_seq();
     let row_bytes = view.tail.memory_bytes.max(n_rows * schema.row_width());
     let work = move || {
         let _memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * row_bytes);
-        codec::seal_at_level(&batches, &schema, &shared, format_level, &TwoThreadExecutor)
+        codec::seal_with_clusters(&batches, &schema, &shared, &TwoThreadExecutor)
     };
     namespace.shared.compute.run_background(work).await?
 }

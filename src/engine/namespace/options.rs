@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use crate::config::{EncryptionSettings, ModelSettings};
-use crate::error::{Error, Result};
 use crate::format::frame::NEWEST_LEVEL;
 use crate::format::retention::RetentionPeriod;
 use crate::lsm::erasure_rules::Deadline;
 use crate::lsm::vector_policy::IndexSizes;
-use crate::lsm::{Link, Policy, Rotation, checkpoint, vector_index};
+use crate::lsm::{Policy, Rotation};
 use crate::models::ModelEndpoint;
 use crate::store::StoreOptions;
+use crate::types::limits;
 use crate::types::settings::MergeSettings;
-use crate::types::{NamespaceSchema, limits};
 use crate::vector::leaves::BuildOptions;
 use crate::wal::WalOptions;
 
@@ -21,7 +20,7 @@ use crate::wal::WalOptions;
 pub struct EngineOptions {
     /// Whether to check the anchor of every commit and probe, even when the store's clock allows skipping it.
     pub always_check_anchor: bool,
-    /// The format level to write. A log already at a newer level keeps it.
+    /// The newest format level that this node may give to the store.
     pub format_level: u16,
     /// Tail memory per namespace at which writes are throttled, in bytes.
     pub tail_slow_bytes: u64,
@@ -146,77 +145,28 @@ impl EngineOptions {
         }
     }
 
-    /// Checks that this node may write branches, copies, snapshots and restores.
-    pub(crate) fn check_checkpoints(&self) -> Result<()> {
-        match self.format_level {
-            checkpoint::LEVEL.. => Ok(()),
-            level => Err(Error::invalid(format!(
-                "branches, copies, snapshots and restores need `wal.format_level` {}, found {level}: raise it once all servers on \
-                 this store are upgraded",
-                checkpoint::LEVEL
-            ))),
-        }
-    }
-
-    /// Checks that this node may write what `subject` needs.
-    pub(crate) fn check_level(&self, subject: &str, needed: u16) -> Result<()> {
-        let level = self.format_level;
-        if needed <= level {
-            return Ok(());
-        }
-        Err(Error::invalid(format!(
-            "{subject} needs `wal.format_level` {needed}, found {level}: raise it once all servers on this store are upgraded"
-        )))
-    }
-
-    /// Checks that this node may bring data of the `needed` format level into its store.
-    pub(crate) fn check_copy(&self, needed: u16) -> Result<()> {
-        self.check_level("the source", needed)
-    }
-
-    /// The sizes of the vector indexes that this node builds; `None` if its format level has no trees.
-    pub(crate) fn vector_index_sizes(&self) -> Option<impl Fn(usize) -> IndexSizes + Copy + use<>> {
-        let (options, level) = (self.vector_index, self.format_level);
-        (level >= vector_index::TREE_LEVEL).then_some(move |dims| {
+    /// The sizes of the vector indexes that this node builds, by the number of dimensions.
+    pub(crate) fn vector_index_sizes(&self) -> impl Fn(usize) -> IndexSizes + Copy + use<> {
+        let options = self.vector_index;
+        move |dims| {
             let max_partition_rows = BuildOptions::max_partition_rows(options.build_memory(), dims);
             IndexSizes {
                 min_rows: options.min_rows.max(1),
                 max_rows: limits::VECTOR_INDEX_ROWS_MAX,
                 partition_rows: options.partition_rows.clamp(1, max_partition_rows),
             }
-        })
+        }
     }
 
     /// Whether the root of a new tree of `n_partitions` lists only its branches.
     pub(crate) fn lists_branches(&self, n_partitions: usize) -> bool {
-        self.format_level >= vector_index::BRANCH_LEVEL
-            && n_partitions > self.vector_index.root_partitions_max
-    }
-
-    /// Whether the log records the API key of each write.
-    pub(crate) fn records_authors(&self) -> bool {
-        self.writes_links()
-    }
-
-    /// Whether writes may use a format that older versions cannot read.
-    fn writes_links(&self) -> bool {
-        self.format_level >= Link::LEVEL
-    }
-
-    /// The schema stored in segments. Includes log positions unless older versions must read them.
-    pub(crate) fn stored_schema(&self, schema: &NamespaceSchema) -> NamespaceSchema {
-        if self.writes_links() {
-            schema.with_seq()
-        } else {
-            schema.clone()
-        }
+        n_partitions > self.vector_index.root_partitions_max
     }
 
     /// The log writer's options.
     pub(crate) fn wal(&self) -> WalOptions {
         WalOptions {
             always_check_anchor: self.always_check_anchor,
-            format_level: self.format_level,
         }
     }
 }

@@ -141,13 +141,10 @@ impl View {
     pub(crate) fn needs_vector_index(&self, options: &EngineOptions) -> bool {
         *self.needs_vector_index.get_or_init(|| {
             let sizes = options.vector_index_sizes();
-            sizes
-                .filter(|_| options.compaction.enabled)
-                .is_some_and(|sizes| {
-                    vector_policy::pick_obsolete(&self.state, options.vector_index.min_rows)
-                        .is_some()
-                        || vector_policy::pick_build(&self.state, sizes, |_| true).is_some()
-                })
+            options.compaction.enabled
+                && (vector_policy::pick_obsolete(&self.state, options.vector_index.min_rows)
+                    .is_some()
+                    || vector_policy::pick_build(&self.state, sizes, |_| true).is_some())
         })
     }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::options::store_options;
 use crate::boxed;
 use crate::config::{AUTO, Settings};
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::format::frame::UNRECORDED_LEVEL;
 use crate::runtime::{OsEntropy, SystemClock};
 use crate::store::deadline::DeadlineLayer;
 use crate::store::hedge::HedgeLayer;
@@ -39,6 +40,7 @@ impl Parts {
     /// per-request counts.
     #[boxed]
     pub async fn open_unchecked(settings: &Settings) -> Result<Self> {
+        check_format_level(settings.wal.format_level)?;
         if settings.compute.instructions != AUTO {
             kernel::choose(&settings.compute.instructions)
                 .map_err(|error| error.within("`compute.instructions`"))?;
@@ -87,4 +89,15 @@ impl Parts {
             metrics,
         })
     }
+}
+
+/// Refuses a level that is only read: ignoring the setting would break the older servers for which it was made.
+fn check_format_level(level: u16) -> Result<()> {
+    if level >= UNRECORDED_LEVEL {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "`wal.format_level`: expected at least {UNRECORDED_LEVEL}, found {level}: stop all servers and programs of a lower level, and then \
+         remove the setting. This version reads all that they have stored"
+    )))
 }

@@ -38,7 +38,10 @@ impl Wal {
             nonce: Nonce(0),
             written_at: self.clock.now(),
             body_bytes: body.len() as u64,
-            link: self.link_after(state),
+            link: Some(Link {
+                previous: state.slot_hash,
+                hash: None,
+            }),
         };
         let mut n_creates = 0_u32;
         let (mut attempts, mut retry_after_ms) = (Attempts::default(), None);
@@ -115,14 +118,6 @@ impl Wal {
     pub async fn erase_slot(&self, slot: SlotName) -> Result<()> {
         let key = path::slot(self.id, slot);
         Ok(self.bucket.put(&key, codec::erased_slot().into()).await?)
-    }
-
-    /// The link for the slot after `state`. Once started, a hash chain is always continued.
-    fn link_after(&self, state: &State) -> Option<Link> {
-        (self.is_linking || state.slot_hash.is_some()).then_some(Link {
-            previous: state.slot_hash,
-            hash: None,
-        })
     }
 
     /// Sends a single create request for a slot.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path, wal as codec};
-use crate::lsm::{Anchor, Link, SlotHeader};
+use crate::lsm::{Anchor, SlotHeader};
 use crate::store::{Bucket, StoreKind, VerifiedRead, read_verified};
 use crate::types::{Clock, Entropy, NamespaceId, SlotName, Timestamp, limits};
 
@@ -28,15 +28,12 @@ pub use search::SlotReader;
 pub struct WalOptions {
     /// Whether to check the anchor even when the store's clock would allow skipping it.
     pub always_check_anchor: bool,
-    /// The minimum format level of new slots.
-    pub format_level: u16,
 }
 
 impl Default for WalOptions {
     fn default() -> Self {
         Self {
             always_check_anchor: true,
-            format_level: Link::LEVEL,
         }
     }
 }
@@ -49,8 +46,6 @@ pub struct Wal {
     entropy: Arc<dyn Entropy>,
     id: NamespaceId,
     may_skip_anchor: bool,
-    /// Whether to start a hash chain in a log that has none.
-    is_linking: bool,
 }
 
 /// The result of reading a slot.
@@ -84,7 +79,6 @@ impl Wal {
             entropy,
             id,
             may_skip_anchor,
-            is_linking: options.format_level >= Link::LEVEL,
         }
     }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::stage::NewestVersion;
-use crate::lsm::Link;
 use crate::lsm::entry::Author;
 use crate::types::{NamespaceSchema, WalSeq};
 
@@ -132,9 +131,8 @@ impl Authors {
     }
 
     /// Tells the deletes of requests from a purge, which has no author, if `schema` can hide documents.
-    pub(super) fn sign_deletes(&mut self, schema: &NamespaceSchema, format_level: u16) {
-        self.lists_keyless = format_level >= Link::LEVEL
-            && schema.system_attributes().next().is_some()
+    pub(super) fn sign_deletes(&mut self, schema: &NamespaceSchema) {
+        self.lists_keyless = schema.system_attributes().next().is_some()
             && self.authors.iter().any(|author| author.deletes > 0);
     }
 

@@ -1,7 +1,6 @@
 //! The check of a write to a missing namespace, which runs first so that an invalid write creates nothing.
 
 use super::bind::bind;
-use super::group::check_level;
 use super::operations::fold;
 use crate::error::Result;
 use crate::namespace::{NodeState, not_found};
@@ -38,16 +37,15 @@ pub(crate) fn check_first_write(
         return Err(not_found(name));
     }
     let (empty, now) = (NamespaceSchema::default(), shared.clock.now());
-    let format_level = shared.options.format_level;
     if let Some(change) = &batch.position {
-        change.check(&Default::default(), format_level)?;
+        change.check(&Default::default())?;
     }
     let bound_write = if batch.operations().is_none() {
-        bind(&empty, batch, now, format_level)?
+        bind(&empty, batch, now)?
     } else {
-        let net_write = fold(&empty, batch, now, format_level, |_| Ok(None))?;
+        let net_write = fold(&empty, batch, now, |_| Ok(None))?;
         match net_write.schema() {
-            Some(schema) => bind(schema, &net_write.batch, now, format_level)?,
+            Some(schema) => bind(schema, &net_write.batch, now)?,
             None => return Ok(FirstWrite::Failure(net_write.outcome)),
         }
     };
@@ -58,7 +56,6 @@ pub(crate) fn check_first_write(
     let quotas = shared.quotas.for_name(name);
     quotas.check_dimensions(&bound_write.schema)?;
     quotas.check_growth(Footprint::default(), footprint)?;
-    check_level(&bound_write.schema, format_level)?;
     Ok(FirstWrite::Creation(
         bound_write.schema.id_kind,
         bound_write.ids,

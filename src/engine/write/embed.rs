@@ -173,11 +173,8 @@ async fn admit(
     }
     // Plain upserts depend on no stored document, so they need not hold up the log.
     let check = move || {
-        let (now, format_level) = (node.clock.now(), node.options.format_level);
-        let bound_write = bind::bind(&schema, &draft.to_batch(), now, format_level)?;
-        if bound_write.schema_changed {
-            super::group::check_level(&bound_write.schema, format_level)?;
-        }
+        let now = node.clock.now();
+        let bound_write = bind::bind(&schema, &draft.to_batch(), now)?;
         quotas.check_dimensions(&bound_write.schema).map(|()| None)
     };
     shared.compute.run(check).await?
@@ -192,21 +189,21 @@ pub(crate) fn bind_draft(
     schema: &NamespaceSchema,
     batch: &WriteBatch,
 ) -> Result<BoundWrite> {
-    let (now, format_level) = (shared.clock.now(), shared.options.format_level);
+    let now = shared.clock.now();
     if !is_needed(Some(schema), batch) {
         let _memory = shared
             .work_memory
             .growth
             .try_reserve(name, added_bytes(schema, batch))?;
-        return bind::bind(schema, batch, now, format_level);
+        return bind::bind(schema, batch, now);
     }
     let batch = identify_models(&shared.models, schema, batch.clone())?;
-    let plan = EmbeddingPlan::new(schema, &batch, now, format_level)?;
+    let plan = EmbeddingPlan::new(schema, &batch, now)?;
     let _memory = shared
         .work_memory
         .growth
         .try_reserve(name, added_bytes(&plan.schema, &batch))?;
-    bind::bind(schema, &plan.draft(batch), now, format_level)
+    bind::bind(schema, &plan.draft(batch), now)
 }
 
 /// Loads the local models of new embeddings, whose fingerprints depend on their files. Planning reports unknown ones.
@@ -284,15 +281,7 @@ fn plan(
     batch: WriteBatch,
 ) -> Result<(EmbeddingPlan, WriteBatch)> {
     let batch = identify_models(&shared.models, schema, batch)?;
-    let plan = EmbeddingPlan::new(
-        schema,
-        &batch,
-        shared.clock.now(),
-        shared.options.format_level,
-    )?;
-    if plan.schema != *schema {
-        super::group::check_level(&plan.schema, shared.options.format_level)?;
-    }
+    let plan = EmbeddingPlan::new(schema, &batch, shared.clock.now())?;
     let (n_texts, max) = (plan.n_texts(), limits::EMBEDDED_ROWS_MAX);
     if n_texts > max {
         let message = format!(

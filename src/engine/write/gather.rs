@@ -41,8 +41,6 @@ pub(super) struct GroupInputs {
     pub(super) max_bytes: u64,
     /// The time at which the group is evaluated.
     pub(super) now: Timestamp,
-    /// The newest format level that this node may write.
-    pub(super) format_level: u16,
     pub(super) allowance: Allowance,
     /// The only documents that a request may write, by its position.
     pub(super) writable_ids: BTreeMap<usize, Arc<BTreeSet<DocId>>>,
@@ -93,7 +91,6 @@ pub(super) async fn gather(
     let mut inputs = GroupInputs {
         max_bytes: namespace.shared.options.write_limits.stored_bytes,
         now: namespace.shared.clock.now(),
-        format_level: namespace.shared.options.format_level,
         ..GroupInputs::default()
     };
     let view = namespace.view();
@@ -154,8 +151,7 @@ async fn add_matched(
     batch: &WriteBatch,
 ) -> Result<()> {
     // A request that fails to bind is rejected during evaluation.
-    let Ok(bound_write) = bind::bind(&log.state.schema, batch, inputs.now, inputs.format_level)
-    else {
+    let Ok(bound_write) = bind::bind(&log.state.schema, batch, inputs.now) else {
         return Ok(());
     };
     if let Err(refusal_error) = check_unindexed_scan(view, &bound_write) {

@@ -185,18 +185,13 @@ impl<'a> Draft<'a> {
     fn check_position(&self, change: &PositionChange) -> Result<()> {
         let mut positions = Positions::clone(&self.state.positions);
         position::apply(&mut positions, &self.new_positions);
-        change.check(&positions, self.inputs.format_level)
+        change.check(&positions)
     }
 
     fn add_batch(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
         let bound_write = match self.bound_write.take_if(|_| position == 0) {
             Some(bound_write) => bound_write,
-            None => bind::bind(
-                &self.schema,
-                batch,
-                self.inputs.now,
-                self.inputs.format_level,
-            )?,
+            None => bind::bind(&self.schema, batch, self.inputs.now)?,
         };
         let Some(outcome) = self.apply_bound(position, batch, bound_write)? else {
             return Ok(Disposition::Deferred);
@@ -211,14 +206,14 @@ impl<'a> Draft<'a> {
     }
 
     fn add_operations(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
-        let (now, format_level) = (self.inputs.now, self.inputs.format_level);
-        let net_write = operations::fold(&self.schema, batch, now, format_level, |id| {
+        let now = self.inputs.now;
+        let net_write = operations::fold(&self.schema, batch, now, |id| {
             self.base().current_document(id)
         })?;
         let Some(schema) = net_write.schema() else {
             return Ok(self.no_op_disposition(net_write.outcome));
         };
-        let mut bound_write = bind::bind(schema, &net_write.batch, now, format_level)?;
+        let mut bound_write = bind::bind(schema, &net_write.batch, now)?;
         bound_write.schema_changed = bound_write.schema != *self.schema;
         let Some(applied_outcome) = self.apply_bound(position, &net_write.batch, bound_write)?
         else {
@@ -294,7 +289,6 @@ impl<'a> Draft<'a> {
         mut bound_write: BoundWrite,
     ) -> Result<Option<WriteOutcome>> {
         if bound_write.schema_changed {
-            check_level(&bound_write.schema, self.inputs.format_level)?;
             bind::start_backfills(&self.schema, &mut bound_write.schema, || {
                 self.n_rows > 0 || has_documents(self.state, &self.tail.view(self.state.seq))
             });
@@ -425,8 +419,7 @@ impl<'a> Draft<'a> {
         }
         let effects = self.effects()?;
         if !self.is_purge {
-            self.authors
-                .sign_deletes(&self.schema, self.inputs.format_level);
+            self.authors.sign_deletes(&self.schema);
         }
         let is_new_schema = self.schema != self.state.schema;
         let entry = Entry::Write(WriteEntry {
@@ -496,29 +489,6 @@ impl<'a> Draft<'a> {
 /// Whether a state may have documents. Those that only the tail has deleted from a segment still count.
 pub(super) fn has_documents(state: &State, tail: &TailView) -> bool {
     tail.live_rows > 0 || state.segments.iter().any(|segment| segment.live_rows() > 0)
-}
-
-/// Checks that a node limited to `format_level` may commit a schema.
-pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result<()> {
-    let level = schema.level();
-    if level <= format_level.max(1) {
-        return Ok(());
-    }
-    let features = match level {
-        NamespaceSchema::JSON_LEVEL => {
-            "JSON attributes, `{}f32`, `idf` and a metric for one vector"
-        }
-        NamespaceSchema::DERIVED_TERMS_LEVEL => "attributes with the tokenizer `multilingual_v2`",
-        NamespaceSchema::TENANT_LEVEL => "tenant attributes",
-        NamespaceSchema::STOPWORDS_LEVEL => "the stop words of this language",
-        NamespaceSchema::EMBEDDINGS_LEVEL if schema.has_embeddings() => "embeddings",
-        NamespaceSchema::EMBEDDINGS_LEVEL => "lists of vectors",
-        NamespaceSchema::OPTIONAL_VECTORS_LEVEL => "optional vectors",
-        _ => "expiry, soft deletes and objects",
-    };
-    Err(Error::invalid(format!(
-        "{features} need `wal.format_level` {level}, found {format_level}: raise it once all servers on this store are upgraded"
-    )))
 }
 
 fn check_body(receipt: &KeyedRequest, body: Id16) -> Result<()> {

@@ -68,7 +68,6 @@ pub(crate) fn fold(
     current_schema: &NamespaceSchema,
     write: &WriteBatch,
     now: Timestamp,
-    format_level: u16,
     find_stored: impl Fn(&DocId) -> Result<Option<RecordBatch>>,
 ) -> Result<NetWrite> {
     let operations = write.operations().unwrap_or_default();
@@ -79,7 +78,7 @@ pub(crate) fn fold(
         )));
     }
     let mut folder = OperationFolder {
-        validator: Validator::new(current_schema, write, now, format_level)?,
+        validator: Validator::new(current_schema, write, now)?,
         changes: BTreeMap::new(),
         now,
     };

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 
 use super::authors::{Authors, Selection};
-use super::group::check_level;
 use super::pressure::apply_backpressure;
 use super::quota::{Allowance, Growth};
 use crate::error::{Error, Result};
@@ -42,8 +41,6 @@ pub(crate) async fn replace(
     replacement: Replacement,
 ) -> Result<Option<WriteOutcome>> {
     let shared = &namespace.shared;
-    let format_level = shared.options.format_level;
-    check_level(&replacement.schema, format_level)?;
     apply_backpressure(namespace).await?;
     let ids: Vec<DocId> = replacement
         .documents
@@ -68,7 +65,7 @@ pub(crate) async fn replace(
         .collect();
     let (entry, effects, body) = shared
         .compute
-        .run(move || encode(&replacement, batch, is_new_schema, removals, format_level))
+        .run(move || encode(&replacement, batch, is_new_schema, removals))
         .await??;
     let bytes_written = effects.upserts.as_ref().map_or(0, rows::logical_bytes);
     let mut guard = namespace.lock_log().await;
@@ -138,7 +135,6 @@ fn encode(
     batch: Id16,
     is_new_schema: bool,
     positions: Positions,
-    format_level: u16,
 ) -> Result<(Entry, Effects, Body)> {
     let Replacement {
         schema,
@@ -169,7 +165,7 @@ fn encode(
     authors.add(author.as_ref());
     authors.count_rows(0, upserts.len());
     deletes.iter().for_each(|_| authors.count_delete(0));
-    authors.sign_deletes(schema, format_level);
+    authors.sign_deletes(schema);
     let entry = Entry::Write(WriteEntry {
         batch,
         keyed: Vec::new(),

@@ -15,7 +15,6 @@ pub(crate) fn required_change(
     document: &Document,
     is_patch: bool,
     now: Timestamp,
-    format_level: u16,
 ) -> SchemaSpec {
     let mut spec = SchemaSpec::default();
     for path in fractional_paths(document) {
@@ -35,11 +34,10 @@ pub(crate) fn required_change(
         .declares_embedding()
         .then(|| options_without_embed(write));
     let write = plain_write.as_ref().unwrap_or(write);
-    let validation =
-        Validator::new(&wider_schema, write, now, format_level).and_then(|mut validator| {
-            let id = raw::lenient_id(schema.id_kind, &document.id)?;
-            validator.validate(&id, document.attributes.clone(), is_patch)
-        });
+    let validation = Validator::new(&wider_schema, write, now).and_then(|mut validator| {
+        let id = raw::lenient_id(schema.id_kind, &document.id)?;
+        validator.validate(&id, document.attributes.clone(), is_patch)
+    });
     validation.map_or_else(|_| SchemaSpec::default(), |_| spec)
 }
 

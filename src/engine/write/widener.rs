@@ -42,17 +42,10 @@ impl Writer {
             view = namespace.current_view().await?;
         }
         let (mut spec, now) = (SchemaSpec::default(), self.shared.clock.now());
-        let format_level = self.shared.options.format_level;
         for operation in operations() {
             let is_patch = operation.kind == OperationKind::Patch;
-            let widening = widen::required_change(
-                &view.schema,
-                batch,
-                &operation.document,
-                is_patch,
-                now,
-                format_level,
-            );
+            let widening =
+                widen::required_change(&view.schema, batch, &operation.document, is_patch, now);
             spec.attributes.extend(widening.attributes);
         }
         if !spec.attributes.is_empty() {
@@ -166,9 +159,8 @@ impl Widener {
         refusal: &Error,
     ) -> Option<(usize, SchemaSpec)> {
         let (row, now) = (refusal.row()?, self.writer.shared.clock.now());
-        let format_level = self.writer.shared.options.format_level;
         let document = batch.upserts().get(row)?;
-        let spec = widen::required_change(schema, batch, document, false, now, format_level);
+        let spec = widen::required_change(schema, batch, document, false, now);
         let may_widen =
             |name| !self.fixed_attributes.contains(name) && !self.widened_attributes.contains(name);
         (!spec.attributes.is_empty() && spec.attributes.keys().all(may_widen))

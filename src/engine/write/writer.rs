@@ -100,15 +100,12 @@ impl Writer {
         &self,
         committer: Committer,
         name: &NamespaceName,
-        mut batch: WriteBatch,
+        batch: WriteBatch,
         key: Option<IdempotencyKey>,
         paid: &PaidVectors,
     ) -> Result<WriteOutcome> {
         let began_us = self.shared.clock.monotonic_us();
         limit_all_tails(&self.catalog).await;
-        batch.author = batch
-            .author
-            .filter(|_| self.shared.options.records_authors());
         let write = PendingWrite {
             committer,
             name,

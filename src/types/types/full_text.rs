@@ -252,12 +252,10 @@ impl Default for FullText {
 }
 
 impl FullText {
-    /// The settings of a new attribute, with the newest tokenizer that a format level allows.
-    pub fn at_level(format_level: u16) -> Self {
+    /// The settings of a new attribute, which gets the newest tokenizer.
+    pub fn of_new_attribute() -> Self {
         let mut settings = Self::default();
-        if format_level >= NamespaceSchema::DERIVED_TERMS_LEVEL {
-            settings.analysis.tokenizer = Tokenizer::MultilingualV2;
-        }
+        settings.analysis.tokenizer = Tokenizer::MultilingualV2;
         settings
     }
 

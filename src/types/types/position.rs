@@ -63,8 +63,8 @@ pub fn apply(positions: &mut Positions, changes: &Positions) {
 
 impl PositionChange {
     /// Checks it against the current positions. Errors: `Conflict` if another writer came first; `InvalidRequest`.
-    pub fn check(&self, positions: &Positions, format_level: u16) -> Result<()> {
-        self.check_limits(positions, format_level)?;
+    pub fn check(&self, positions: &Positions) -> Result<()> {
+        self.check_limits(positions)?;
         let current = positions.get(&self.source).cloned().unwrap_or_default();
         if current == self.from {
             return Ok(());
@@ -84,13 +84,9 @@ impl PositionChange {
         ))
     }
 
-    fn check_limits(&self, positions: &Positions, format_level: u16) -> Result<()> {
+    fn check_limits(&self, positions: &Positions) -> Result<()> {
         let n_cursor_bytes = self.to.cursor.as_ref().map_or(0, String::len);
-        let problem = if format_level < LEVEL {
-            format!(
-                "needs `wal.format_level` {LEVEL}, found {format_level}: raise it once all servers on this store are upgraded"
-            )
-        } else if !(1..=limits::SOURCE_NAME_BYTES_MAX).contains(&self.source.len()) {
+        let problem = if !(1..=limits::SOURCE_NAME_BYTES_MAX).contains(&self.source.len()) {
             format!(
                 "expected a `source` of 1 to {} bytes, found {}",
                 limits::SOURCE_NAME_BYTES_MAX,

@@ -124,6 +124,12 @@ async fn undelete_succeeds_although_the_rows_cannot_be_counted() {
 fn bucket_keeps_its_format_level_until_it_is_raised() {
     let dir = folder(&[("a.csv", b"id\n1\n")]);
     let dir = dir.path();
+    let (is_imported, output) = import(dir, "a.csv --set wal.format_level=15");
+    assert!(
+        !is_imported && output.contains("stop all servers"),
+        "{output}"
+    );
+    assert!(!dir.join("store/STORE").exists());
     assert!(import(dir, "a.csv --set wal.format_level=16").0);
     assert!(import(dir, "a.csv").0);
     expect(

@@ -87,9 +87,8 @@ async fn merge_carries_a_soft_delete_and_a_later_restore() {
 
 #[tokio::test]
 async fn hidden_document_that_violates_the_source_schema_merges_as_a_delete() {
-    // At this level a namespace's first vector is required, however late it comes.
-    let rig = Rig::with(|options| options.format_level = 5);
-    branched(&rig, upsert(json!([{"id": 1}]))).await;
+    let rig = Rig::new();
+    rig.load_golden("late-vector").await;
     rig.write(
         json!({"upsert_rows": [{"id": 1, "vector": [1, 2]}], "distance_metric": "cosine_distance"}),
     )

@@ -9,12 +9,9 @@ use crate::rig::{Rig, assert_includes};
 async fn merge_of_documents_that_violate_the_schema_is_refused_and_changes_nothing() {
     let row = |name: &str, value: Value| upsert(json!([{"id": 2, name: value}]));
     let objects = json!({"upsert_rows": [{"id": 3, "l": [{"j": 1}]}]});
-    let with_vector =
-        json!({"upsert_rows": [{"id": 3, "vector": [1, 2]}], "distance_metric": "cosine_distance"});
     let long = |value: Value, kind: &str| json!({"upsert_rows": [{"id": 2, "t": value}], "schema": {"t": {"type": kind, "filterable": false}}});
     let text = "x".repeat(200_000);
     let mut cases = vec![
-        (with_vector, row("n", json!(1)), "`vector`: expected [2]f32"),
         (
             upsert(json!([{"id": 3, "t": "short"}])),
             long(json!(text), "string"),
@@ -37,8 +34,7 @@ async fn merge_of_documents_that_violate_the_schema_is_refused_and_changes_nothi
         cases.push((objects.clone(), plain, part));
     }
     for (ours, theirs, part) in cases {
-        // At this level a namespace's first vector is required, however late it comes.
-        let rig = Rig::with(|options| options.format_level = 5);
+        let rig = Rig::new();
         branched(&rig, upsert(json!([{"id": 1}]))).await;
         let seq = rig.write(ours).await["seq"].take();
         rig.write_to("b", theirs).await;
@@ -104,14 +100,21 @@ async fn empty_list_merges_with_a_list_of_objects_on_either_side() {
 }
 
 #[tokio::test]
+async fn new_document_without_the_vector_that_the_source_requires_does_not_merge() {
+    let rig = Rig::new();
+    rig.load_golden("late-vector").await;
+    let documents = rig.documents("t").await;
+    rig.write_to("b", upsert(json!([{"id": 2, "n": 1}]))).await;
+    let request = json!({"from": "b", "on_conflict": "theirs"});
+    rig.refused("POST", "merge", request, 400, "`vector`: expected [2]f32")
+        .await;
+    assert_eq!(rig.documents("t").await, documents);
+}
+
+#[tokio::test]
 async fn patched_document_that_predates_the_vector_attribute_merges() {
-    // At this level a namespace's first vector is required, however late it comes.
-    let rig = Rig::with(|options| options.format_level = 5);
-    branched(&rig, upsert(json!([{"id": 1, "n": 1}]))).await;
-    rig.write(
-        json!({"upsert_rows": [{"id": 2, "vector": [1, 2]}], "distance_metric": "cosine_distance"}),
-    )
-    .await;
+    let rig = Rig::new();
+    rig.load_golden("late-vector").await;
     rig.write_to("b", patch(json!([{"id": 1, "n": 2}]))).await;
     merge(&rig, "refuse").await;
     assert_includes(&rig.get("documents/1").await, json!({"n": 2}));

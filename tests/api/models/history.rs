@@ -32,16 +32,6 @@ async fn branches_copies_and_restores_keep_the_vectors_and_go_on_embedding() {
             .await;
         assert_eq!(embedded_texts(&rig, name).await, [name, "two"]);
     }
-    let older = rig.another_with(|options| options.format_level = 6);
-    older
-        .refused(
-            "POST",
-            "/v2/namespaces/old",
-            json!({"copy_from_namespace": "t"}),
-            400,
-            "`wal.format_level` 12",
-        )
-        .await;
 }
 
 #[tokio::test]

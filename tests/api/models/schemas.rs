@@ -113,17 +113,6 @@ async fn invalid_declarations_are_refused_before_any_call() {
         )
         .await;
     }
-    let older =
-        Rig::with(|options| (options.models, options.format_level) = (provider.models(), 6));
-    older
-        .refused(
-            "POST",
-            WRITE,
-            upsert(&["a"]),
-            400,
-            "embeddings need `wal.format_level` 7, found 6",
-        )
-        .await;
     Rig::new()
         .refused("POST", WRITE, upsert(&["a"]), 400, "add it to `[[models]]`")
         .await;

@@ -77,19 +77,6 @@ async fn one_filterable_attribute_of_a_naming_type_can_be_the_tenant() {
         [&schema["a"]["tenant"], &schema["b"]["tenant"]],
         [&Value::Null, &json!(true)]
     );
-    let old_server = Rig::with(|options| options.format_level = 10);
-    old_server
-        .write(json!({"upsert_rows": [{"id": 1, "a": "x"}]}))
-        .await;
-    let (status, answer) = declare(
-        &old_server,
-        json!({"a": {"type": "string", "tenant": true}}),
-    )
-    .await;
-    assert!(
-        status == 400 && answer.to_string().contains("`wal.format_level` 11"),
-        "{answer}"
-    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -38,7 +38,8 @@ impl Shelf {
             .collect()
     }
 
-    async fn write(&mut self, rig: &Rig, ids: std::ops::Range<usize>) {
+    /// Draws new books with these ids, and returns their rows.
+    fn draw(&mut self, ids: std::ops::Range<usize>) -> Value {
         self.books
             .resize(self.books.len().max(ids.end), Default::default());
         let mut rows = Vec::new();
@@ -57,9 +58,7 @@ impl Shelf {
             let [title, author] = self.books[id].clone().map(|words| words.join(" "));
             rows.push(json!({"id": id, "title": title, "author": author, "group": id % 7}));
         }
-        let text = json!({"type": "string", "full_text_search": true});
-        rig.write(json!({"upsert_rows": rows, "schema": {"title": text, "author": text}}))
-            .await;
+        rows.into()
     }
 
     /// The rows by their tiers, then by the number of their words, and then as BM25 has them. There is an order for each of the largest
@@ -199,19 +198,15 @@ async fn random_searches_rank_as_a_plain_model_in_old_segments_new_ones_and_the_
         random: SeededEntropy::new(3),
         books: Vec::new(),
     };
-    let mut rig = Rig::new();
-    // An old segment has the exact order for twenty rows. Each place replaces some rows of the one before it.
-    for (ids, level) in [
-        (0..20, Some(9)),
-        (15..700, Some(10)),
-        (650..1_200, Some(10)),
-        (1_100..1_500, None),
-    ] {
-        rig = rig.another_with(|options| {
-            (options.format_level, options.compaction.enabled) = (level.unwrap_or(10), false);
-        });
-        shelf.write(&rig, ids).await;
-        if level.is_some() {
+    let rig = Rig::with(|options| options.compaction.enabled = false);
+    // An old segment has the exact order for twenty rows.
+    rig.load_golden("books").await;
+    assert_eq!(rig.documents("t").await, shelf.draw(0..20));
+    shelf.check(&rig).await;
+    // Each place replaces some rows of the one before it.
+    for (ids, is_flushed) in [(15..700, true), (650..1_200, true), (1_100..1_500, false)] {
+        rig.write(json!({"upsert_rows": shelf.draw(ids)})).await;
+        if is_flushed {
             rig.post("flush").await;
         }
         shelf.check(&rig).await;
@@ -220,16 +215,8 @@ async fn random_searches_rank_as_a_plain_model_in_old_segments_new_ones_and_the_
 
 #[tokio::test]
 async fn whole_value_ranks_first_in_an_old_segment_however_many_rows_score_more() {
-    let rig = Rig::with(|options| options.format_level = 9);
-    let mut rows = Vec::from_iter(
-        (0..150)
-            .map(|id| json!({"id": id, "title": "An old town view", "place": "Town of old kings"})),
-    );
-    rows.push(json!({"id": 150, "title": "Old town"}));
-    let text = json!({"type": "string", "full_text_search": true});
-    rig.write(json!({"upsert_rows": rows, "schema": {"title": text, "place": text}}))
-        .await;
-    rig.post("flush").await;
+    let rig = Rig::new();
+    rig.load_golden("towns").await;
     assert_eq!(
         rig.ids(json!({"search": "old town", "limit": 2})).await,
         [150, 0]

@@ -231,15 +231,6 @@ async fn aliases_and_namespaces_never_share_a_name() {
         ids(&server.ask(OPERATOR, "live", all_rows()).await.ok()),
         [1]
     );
-    let older = Server::on(
-        server.rig.another_with(|options| options.format_level = 11),
-        server.settings.clone(),
-    )
-    .await;
-    older
-        .point(OPERATOR, "b")
-        .await
-        .refused(400, "`wal.format_level` 12");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use elacsym::store::Bucket;
 use serde_json::{Value, json};
 
-use super::{KEYS, OPERATOR, Server, TENANTS, all_rows, request_as, slow_rig, upsert};
+use super::{OPERATOR, Server, TENANTS, all_rows, request_as, slow_rig, upsert};
 use crate::rig::{Rig, assert_includes, ids};
 use crate::stall::Stall;
 
@@ -474,16 +474,6 @@ async fn wrong_erasure_is_refused_and_changes_nothing() {
         .await;
     assert!(answer.text.contains("read-only"), "{}", answer.text);
     assert_eq!(server.rig.keys("").await, keys);
-    let older = Server::with_rig(Rig::with(|options| options.format_level = 14), |_| {}).await;
-    older.write(upsert([1])).await.ok();
-    let key = json!({"name": "k", "role": "erase", "namespaces": "*"});
-    for (path, body) in [(ERASE, json!({"ids": [1]})), (KEYS, key)] {
-        older
-            .call(OPERATOR, "POST", path, body)
-            .await
-            .refused(400, "`wal.format_level` 15");
-    }
-    assert!(older.rig.keys("access/").await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -165,19 +165,3 @@ async fn tokens_and_reranked_documents_are_metered_even_if_the_request_fails() {
         json!({"total_embedding_tokens": 1, "total_reranked_documents": 0}),
     );
 }
-
-#[tokio::test]
-async fn usage_of_models_is_not_stored_below_its_format_level() {
-    let provider = Provider::start().await;
-    let rig = Rig::with(|options| (options.models, options.format_level) = (provider.models(), 6));
-    let server = Server::with_rig(rig, |_| {}).await;
-    server
-        .write(json!({"upsert_rows": [{"id": 1, "text": "a"}]}))
-        .await
-        .ok();
-    server.query(OPERATOR, reranked(&[1])).await.ok();
-    assert_includes(
-        &server.stats("t").await,
-        json!({"total_queries": 1, "total_reranked_documents": 0}),
-    );
-}

@@ -397,7 +397,7 @@ async fn backfill_waits_for_its_tokens() {
 }
 
 #[tokio::test]
-async fn servers_divide_a_token_quota_which_only_its_format_level_stores() {
+async fn servers_divide_a_token_quota() {
     let (rig, _provider) = start().await;
     let mut first = Server::with_rig(rig, |settings| settings.quota.servers = 2).await;
     first.create("t", json!({"max_tokens_per_hour": 4})).await;
@@ -408,21 +408,5 @@ async fn servers_divide_a_token_quota_which_only_its_format_level_stores() {
             .query(OPERATOR, nearest("x"))
             .await
             .refused(429, "4 tokens an hour");
-    }
-    let pinned = Server::with_rig(Rig::with(|options| options.format_level = 8), |_| {}).await;
-    pinned.create("t", json!({"tier": "free"})).await;
-    let quotas = json!({"max_tokens_per_hour": 4});
-    for (method, path, body) in [
-        ("PUT", format!("{TENANTS}/t/quotas"), quotas.clone()),
-        (
-            "POST",
-            TENANTS.to_owned(),
-            json!({"id": "u", "quotas": quotas}),
-        ),
-    ] {
-        pinned
-            .call(OPERATOR, method, &path, body)
-            .await
-            .refused(400, "needs `wal.format_level` 9");
     }
 }

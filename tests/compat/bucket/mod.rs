@@ -13,6 +13,7 @@ mod loaded;
 mod made_now;
 mod noted;
 mod partitioned;
+mod rewritten;
 mod story;
 mod untyped;
 mod vector_indexes;
@@ -22,9 +23,6 @@ mod world;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use elacsym::format::frame::NEWEST_LEVEL;
-use elacsym::lsm::{erasure, load, vector_index};
-use elacsym::types::{NamespaceSchema, position};
 use serde_json::{Value, json};
 
 use crate::objects::{Objects, kind_of, read_all, write_all};
@@ -64,62 +62,38 @@ fn folder() -> PathBuf {
 }
 
 impl Golden {
-    /// Writes the story with this version, at a format level of 5 or more.
-    async fn make(level: u16) -> Self {
-        let (mut steps, mut questions) = (story::steps(), story::questions());
-        if level >= vector_index::LEVEL {
-            steps.extend(indexed::steps());
-            questions.extend(indexed::questions());
-        }
-        if level >= NamespaceSchema::EMBEDDINGS_LEVEL {
-            steps.extend(embedded::steps());
-            questions.extend(embedded::questions());
-        }
-        if level >= vector_index::TREE_LEVEL {
-            steps.extend(partitioned::steps());
-            questions.extend(partitioned::questions());
-        }
-        if level >= NamespaceSchema::DERIVED_TERMS_LEVEL {
-            steps.extend(worded::steps());
-            questions.extend(worded::questions());
-        }
-        if level >= NamespaceSchema::JSON_LEVEL {
-            steps.extend(untyped::steps());
-            questions.extend(untyped::questions());
-        }
-        if level >= position::LEVEL {
-            steps.extend(followed::steps());
-            questions.extend(followed::questions());
-        }
-        if level >= erasure::LEVEL {
-            steps.extend(erased::steps());
-            questions.extend(erased::questions());
-        }
+    /// Writes the story with this version.
+    async fn make() -> Self {
+        let (steps, questions): (Vec<_>, Vec<_>) = [
+            (story::steps(), story::questions()),
+            (indexed::steps(), indexed::questions()),
+            (embedded::steps(), embedded::questions()),
+            (partitioned::steps(), partitioned::questions()),
+            (worded::steps(), worded::questions()),
+            (untyped::steps(), untyped::questions()),
+            (followed::steps(), followed::questions()),
+            (erased::steps(), erased::questions()),
+        ]
+        .into_iter()
+        .unzip();
         let bucket = Folder::of(&Objects::new());
-        bucket.name_it(level).await;
+        bucket.name_it().await;
         let server = Server::with(&bucket, 7, |options| {
-            options.format_level = level;
             options.models = vec![embedded::model()];
             options.model_endpoint = Some(noted::endpoint());
         })
         .await;
-        for step in steps {
+        for step in steps.concat() {
             let (status, answer) = server.send(&step).await;
             assert_eq!(status, 200, "{step:?}: {answer}");
         }
-        if level >= load::LEVEL {
-            loaded::write(&server).await;
-            questions.extend(loaded::questions());
-        }
-        if level >= NamespaceSchema::STOPWORDS_LEVEL {
-            noted::tell(&server).await;
-            questions.extend(noted::questions());
-        }
+        loaded::write(&server).await;
+        noted::tell(&server).await;
         server.finish().await;
         let objects = bucket.objects();
         let server = Server::on(&bucket, 8).await;
         let mut asked = Vec::new();
-        for step in questions {
+        for step in [questions.concat(), loaded::questions(), noted::questions()].concat() {
             let (status, answer) = server.send(&step).await;
             let expected = if step.path.contains("/gone/") {
                 404
@@ -155,7 +129,7 @@ impl Golden {
     fn read(version: &str) -> Self {
         let folder = folder();
         let text = super::goldens::read(&format!("{}/{version}.json", folder.display()), || {
-            let made = block(Self::make(NEWEST_LEVEL));
+            let made = block(Self::make());
             write_all(&folder.join(version), &made.objects);
             made.text()
         });
@@ -474,7 +448,13 @@ fn golden_bucket_names_the_holders_that_an_erasure_has_marked() {
 /// Strips the fields that describe the log, which a merge advances.
 fn of_documents(mut answer: Value) -> Value {
     if let Some(fields) = answer.as_object_mut() {
-        for name in ["performance", "index", "updated_at", "last_write_at"] {
+        for name in [
+            "performance",
+            "index",
+            "updated_at",
+            "last_write_at",
+            "next_since",
+        ] {
             fields.remove(name);
         }
     }

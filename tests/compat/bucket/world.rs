@@ -8,6 +8,7 @@ use bytes::Bytes;
 use elacsym::config::{ServerSettings, Settings};
 use elacsym::engine::fsck::{self, Finding};
 use elacsym::engine::{Compaction, Engine, EngineOptions, VectorIndexOptions, World};
+use elacsym::format::frame::NEWEST_LEVEL;
 use elacsym::format::path;
 use elacsym::format::record::{self, StoreRecord};
 use elacsym::http::{App, router};
@@ -55,13 +56,13 @@ impl Folder {
     }
 
     /// Writes the record that names the store, as the first server does.
-    pub(super) async fn name_it(&self, level: u16) {
+    pub(super) async fn name_it(&self) {
         let record = StoreRecord {
             store: NamespaceId(uuid::Uuid::from_u128(0x0e1a_c5e1)),
             conformance: 1,
             level: None,
         };
-        let bytes = Bytes::from(record::encode(&record.at_level(level)));
+        let bytes = Bytes::from(record::encode(&record.at_level(NEWEST_LEVEL)));
         self.store()
             .await
             .put(path::STORE, bytes)

@@ -31,22 +31,13 @@ const MAP_NAMES: sparse::MapNames = ["key_value", "key", "value"];
 /// The conventions of a Parquet file's schema. Both store the same values in the same pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// The types of the rows in memory; only columns have field ids.
+    /// The types of the rows in memory; only columns have field ids. Only files below [`ICEBERG_LEVEL`] have it.
     Arrow,
     /// Signed integers, plain lists and a field id on every field, as Iceberg readers require.
     Iceberg,
 }
 
 impl Dialect {
-    /// The newest dialect that a writer limited to `format_level` may use.
-    pub(super) fn at_level(format_level: u16) -> Self {
-        if format_level >= ICEBERG_LEVEL {
-            Self::Iceberg
-        } else {
-            Self::Arrow
-        }
-    }
-
     /// The dialect of a file with this schema.
     pub(super) fn of_file(file_schema: &Schema) -> Self {
         let id = file_schema.fields().first();
@@ -63,30 +54,6 @@ impl Dialect {
             Self::Arrow => frame::LEVEL,
             Self::Iceberg => ICEBERG_LEVEL,
         }
-    }
-
-    /// The schema with which a file is encoded: attributes by name, and the id as `id`.
-    ///
-    /// Errors: `Internal` if attribute numbers have outgrown the field ids.
-    pub(super) fn file_schema(self, schema: &NamespaceSchema) -> Result<Schema> {
-        let field_id_max = match self {
-            Self::Arrow => i32::MAX as u64,
-            Self::Iceberg => ID_FIELD_ID - 1,
-        };
-        if u64::from(schema.next_attr_id) > field_id_max {
-            return Err(Error::internal(format!(
-                "attribute numbers: expected fewer than {field_id_max} to fit the field ids of Parquet, found {}",
-                schema.next_attr_id
-            )));
-        }
-        let id_kind = schema.id_kind.unwrap_or(IdKind::Uint);
-        let id = Field::new(layout::ID_COLUMN, self.id_type(id_kind), false);
-        let mut fields = vec![self.annotate(id, self.id_field_id(), id_as_attribute(id_kind))];
-        for (name, attribute) in layout::attributes_in_order(schema) {
-            let field = Field::new(name, self.column_type(attribute.id, attribute.kind), true);
-            fields.push(self.annotate(field, column_id(attribute.id), attribute.kind));
-        }
-        Ok(Schema::new(fields))
     }
 
     /// The field id of the id column.
@@ -139,14 +106,34 @@ impl Dialect {
             _ => in_memory.clone(),
         }
     }
+}
 
-    fn annotate(self, column: Field, field_id: u64, kind: AttributeType) -> Field {
-        let mut metadata = id_metadata(field_id);
-        if self == Self::Iceberg {
-            metadata.insert(TYPE_KEY.to_owned(), kind.to_string());
-        }
-        column.with_metadata(metadata)
+/// The schema with which a file is encoded: attributes by name, and the id as `id`.
+///
+/// Errors: `Internal` if attribute numbers have outgrown the field ids.
+pub(super) fn file_schema(schema: &NamespaceSchema) -> Result<Schema> {
+    let field_id_max = ID_FIELD_ID - 1;
+    if u64::from(schema.next_attr_id) > field_id_max {
+        return Err(Error::internal(format!(
+            "attribute numbers: expected fewer than {field_id_max} to fit the field ids of Parquet, found {}",
+            schema.next_attr_id
+        )));
     }
+    let id_kind = schema.id_kind.unwrap_or(IdKind::Uint);
+    let id = Field::new(layout::ID_COLUMN, Dialect::Iceberg.id_type(id_kind), false);
+    let mut fields = vec![annotate(id, ID_FIELD_ID, id_as_attribute(id_kind))];
+    for (name, attribute) in layout::attributes_in_order(schema) {
+        let column_type = Dialect::Iceberg.column_type(attribute.id, attribute.kind);
+        let field = Field::new(name, column_type, true);
+        fields.push(annotate(field, column_id(attribute.id), attribute.kind));
+    }
+    Ok(Schema::new(fields))
+}
+
+fn annotate(column: Field, field_id: u64, kind: AttributeType) -> Field {
+    let mut metadata = id_metadata(field_id);
+    metadata.insert(TYPE_KEY.to_owned(), kind.to_string());
+    column.with_metadata(metadata)
 }
 
 /// The field id of an attribute's column.

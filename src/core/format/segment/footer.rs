@@ -13,11 +13,11 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::clusters::VectorIndex;
 use super::dialect::Dialect;
-use super::grain::Grain;
 use super::head::{Column, Head, RowOrder, Span, names};
 use super::id_filter::IdFilter;
 use super::ids::{IdBlock, IdDirectory, IdRead, RowIdRead};
 use super::metadata;
+use super::parquet::has_small_pages;
 use super::parts::{Parts, attributes, section, sign_lists, sparse, tenant_codes, texts, vectors};
 use super::signs::SignList;
 use super::sums::BlockSums;
@@ -392,9 +392,9 @@ impl Footer {
         self.ids.block_before(id)
     }
 
-    /// Whether both files have the layout of [`super::FINE_GRAIN_LEVEL`].
-    pub fn has_fine_grain(&self) -> bool {
-        Grain::of_file(self.parquet.metadata()) == Grain::Fine && self.has_id_checksums()
+    /// Whether both files have the layout that sealing gives them: small pages, small id blocks and positions.
+    pub fn has_current_layout(&self) -> bool {
+        has_small_pages(self.parquet.metadata()) && self.has_id_checksums()
     }
 
     /// Whether id blocks have checksums of their own, and so need no whole blocks of the file to be verified.

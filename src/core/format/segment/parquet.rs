@@ -17,11 +17,11 @@ use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::arrow::{ArrowWriter, add_encoded_arrow_schema_to_metadata};
 use parquet::basic::{Compression, Encoding, ZstdLevel};
 use parquet::errors::ParquetError;
+use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
-use super::dialect::{Dialect, ELEMENT_FIELD, recorded_type, with_plain_lists};
-use super::grain::Grain;
+use super::dialect::{ELEMENT_FIELD, file_schema, recorded_type, with_plain_lists};
 use super::row_groups;
 use crate::error::{Error, Result};
 use crate::rows::{self, layout, sparse};
@@ -29,6 +29,8 @@ use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, VectorEle
 
 /// The most rows of a page.
 const PAGE_ROWS: usize = 1_024;
+/// The size at which a page ends. A returned row decodes a page of each column.
+const PAGE_BYTES: usize = 8 << 10;
 /// Maximum rows per row group.
 const GROUP_ROWS_MAX: usize = 128 << 10;
 /// A page of vectors holds about this many bytes.
@@ -41,20 +43,13 @@ const DICTIONARY_BYTES_MAX: usize = 64 << 10;
 const ZSTD_LEVEL: i32 = 3;
 
 /// Writes chunks of aligned rows as one Parquet file.
-pub(super) fn write(
-    chunks: &[RecordBatch],
-    schema: &NamespaceSchema,
-    dialect: Dialect,
-    grain: Grain,
-) -> Result<Vec<u8>> {
-    let stored_schema = Arc::new(dialect.file_schema(schema)?);
-    let mut properties = properties(chunks, schema, grain)?;
-    if dialect == Dialect::Iceberg {
-        add_encoded_arrow_schema_to_metadata(&with_plain_lists(&stored_schema), &mut properties);
-    }
+pub(super) fn write(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<Vec<u8>> {
+    let stored_schema = Arc::new(file_schema(schema)?);
+    let mut properties = properties(chunks, schema)?;
+    add_encoded_arrow_schema_to_metadata(&with_plain_lists(&stored_schema), &mut properties);
     let options = ArrowWriterOptions::new()
         .with_properties(properties)
-        .with_skip_arrow_metadata(dialect == Dialect::Iceberg);
+        .with_skip_arrow_metadata(true);
     // The file is at most about as large as the rows. Unused capacity is never faulted in, whereas growth reallocates
     // repeatedly.
     let capacity = chunks.iter().map(rows::memory_bytes).sum();
@@ -71,6 +66,17 @@ pub(super) fn write(
     row_groups::write(writer, &batches, GROUP_ROWS_MAX).map_err(write_error)
 }
 
+/// The metadata of a file whose pages end at [`PAGE_BYTES`].
+fn small_pages_mark() -> KeyValue {
+    KeyValue::new("elacsym:grain".to_owned(), "fine".to_owned())
+}
+
+/// Whether a file has small pages. Below format level 10, they end at 1 MiB.
+pub(super) fn has_small_pages(file: &ParquetMetaData) -> bool {
+    let entries = file.file_metadata().key_value_metadata();
+    entries.is_some_and(|entries| entries.contains(&small_pages_mark()))
+}
+
 fn write_error(error: ParquetError) -> Error {
     Error::internal("cannot write a segment").with_source(error)
 }
@@ -83,24 +89,20 @@ fn outgrows_dictionary(chunks: &[RecordBatch], attr: AttrId) -> bool {
     values.into_iter().map(str::len).sum::<usize>() > DICTIONARY_BYTES_MAX
 }
 
-fn properties(
-    chunks: &[RecordBatch],
-    schema: &NamespaceSchema,
-    grain: Grain,
-) -> Result<WriterProperties> {
+fn properties(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<WriterProperties> {
     let zstd = Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(write_error)?);
     let mut properties = WriterProperties::builder()
         .set_created_by("elacsym".to_owned())
         .set_compression(zstd)
         .set_write_batch_size(PAGE_ROWS)
         .set_data_page_row_count_limit(PAGE_ROWS)
-        .set_data_page_size_limit(grain.page_bytes())
-        .set_key_value_metadata(grain.mark())
+        .set_data_page_size_limit(PAGE_BYTES)
+        .set_key_value_metadata(Some(vec![small_pages_mark()]))
         .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .set_column_dictionary_enabled(ColumnPath::from(layout::ID_COLUMN), false);
     for (name, attribute) in &schema.attributes {
-        if grain == Grain::Fine && outgrows_dictionary(chunks, attribute.id) {
+        if outgrows_dictionary(chunks, attribute.id) {
             // In small pages, zstd doubles the time of a scan of long texts. LZ4 does not, and takes half as many bytes again.
             let path = || ColumnPath::from(name.as_str());
             properties = properties

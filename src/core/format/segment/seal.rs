@@ -11,7 +11,6 @@ use super::clusters::{self, SharedClusters};
 use super::dialect::Dialect;
 use super::executor::{InlineExecutor, PairExecutor, join};
 use super::footer::FooterDraft;
-use super::grain::Grain;
 use super::head::{ColumnHead, Head, RowOrder, names, section_name, text_section_name};
 use super::id_filter::IdFilter;
 use super::sums::{BlockSums, SUM_BLOCK_BYTES};
@@ -19,7 +18,6 @@ use super::vectors::{Page, VectorPages};
 use super::verify::{PLACEHOLDER_KEY, TextSums, mismatch, slice_file, verify, verify_documents};
 use super::{ids, metadata, parquet, schedule, sort, stats, tenants};
 use crate::error::{Error, Result};
-use crate::format::frame;
 use crate::index::{self, TextSection};
 use crate::rows::{self, layout};
 use crate::text::Analyzer;
@@ -36,6 +34,9 @@ const LEAD_BYTES_MIN: usize = 1 << 20;
 
 /// Maximum bytes of term dictionaries and attribute indexes prefetched with the footer; a vector query may not need them.
 const LEAD_BYTES_MAX: usize = 4 << 20;
+
+/// The size at which an id block ends. Random ids touch a block each.
+const ID_BLOCK_BYTES: usize = 8 << 10;
 
 /// The two files of a new segment and the metadata for its log entry.
 #[derive(Debug, Clone)]
@@ -71,35 +72,24 @@ pub fn object_ref(path: String, bytes: &[u8]) -> ObjectRef {
     }
 }
 
-/// Seals rows into a segment of the base format level: at least one row, ids unique, in any order.
+/// Seals rows into a segment: at least one row, ids unique, in any order.
 ///
 /// The output is decoded and compared with the rows, vectors byte for byte at the ranges in the footer. Takes about three times
 /// the rows' memory. Errors: `Internal` for duplicate ids, no rows, too many rows or failed verification; `Corrupted` if a
 /// batch does not match the schema.
 pub fn seal(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<SealedSegment> {
-    seal_with_clusters(batches, schema, &SharedClusters::default())
+    seal_with_clusters(batches, schema, &SharedClusters::default(), &InlineExecutor)
 }
 
-/// Like [`seal`], but reuses suitable centroids from other segments.
+/// Like [`seal`], but reuses suitable centroids from other segments. The files do not depend on `executor`.
 pub fn seal_with_clusters(
     batches: &[RecordBatch],
     schema: &NamespaceSchema,
     shared: &SharedClusters,
-) -> Result<SealedSegment> {
-    seal_at_level(batches, schema, shared, frame::LEVEL, &InlineExecutor)
-}
-
-/// Like [`seal_with_clusters`], in the newest format that `format_level` allows. From level 6, Iceberg readers can read the
-/// Parquet file. The files do not depend on `executor`.
-pub fn seal_at_level(
-    batches: &[RecordBatch],
-    schema: &NamespaceSchema,
-    shared: &SharedClusters,
-    format_level: u16,
     executor: &dyn PairExecutor,
 ) -> Result<SealedSegment> {
     let chunks = sort::sort_by_id(batches, schema)?;
-    let write_parquet = || write_documents(&chunks, schema, format_level);
+    let write_parquet = || write_documents(&chunks, schema);
     let build_codes = || clusters::build_vector_indexes(&chunks, schema, shared, executor);
     let (codes, documents) = if schema.vectors().is_empty() {
         (build_codes(), write_parquet())
@@ -117,7 +107,7 @@ pub struct SegmentDraft {
 }
 
 impl SegmentDraft {
-    /// Sorts and indexes rows without log positions. Arguments and errors: as [`seal_at_level`].
+    /// Sorts and indexes rows without log positions. Arguments and errors: as [`seal_with_clusters`].
     pub fn new(
         batches: &[RecordBatch],
         schema: &NamespaceSchema,
@@ -131,16 +121,6 @@ impl SegmentDraft {
 
     /// Seals the rows as written at `seq`, which is stored if `schema` has a column for it. Errors: as [`seal`].
     pub fn seal(self, schema: &NamespaceSchema, seq: WalSeq) -> Result<SealedSegment> {
-        self.seal_at_level(schema, seq, frame::LEVEL)
-    }
-
-    /// Like [`Self::seal`], in the newest format that `format_level` allows.
-    pub fn seal_at_level(
-        self,
-        schema: &NamespaceSchema,
-        seq: WalSeq,
-        format_level: u16,
-    ) -> Result<SealedSegment> {
         let stamp = |chunk: &RecordBatch| {
             rows::align(
                 &rows::with_seqs(chunk, vec![seq.0; chunk.num_rows()])?,
@@ -149,7 +129,7 @@ impl SegmentDraft {
         };
         let chunks: Vec<RecordBatch> = self.chunks.iter().map(stamp).collect::<Result<_>>()?;
         finish(
-            write_documents(&chunks, schema, format_level)?,
+            write_documents(&chunks, schema)?,
             &chunks,
             schema,
             self.codes,
@@ -180,18 +160,8 @@ fn finish(
 }
 
 /// Writes the documents of a segment and reads them back.
-fn write_documents(
-    chunks: &[RecordBatch],
-    schema: &NamespaceSchema,
-    format_level: u16,
-) -> Result<(Bytes, Head)> {
-    let dialect = Dialect::at_level(format_level);
-    let file = Bytes::from(parquet::write(
-        chunks,
-        schema,
-        dialect,
-        Grain::at_level(format_level),
-    )?);
+fn write_documents(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<(Bytes, Head)> {
+    let file = Bytes::from(parquet::write(chunks, schema)?);
     let head = build_head(&file, chunks, schema)?;
     verify_documents(&file, head.clone(), chunks, schema)?;
     Ok((file, head))
@@ -225,7 +195,6 @@ pub(super) fn derive(
     };
     let parquet_metadata = metadata::decode(PLACEHOLDER_KEY, file.len() as u64, file.clone())?;
     let dialect = Dialect::of_file(parquet_metadata.schema());
-    let grain = Grain::of_file(parquet_metadata.metadata());
     let tail = metadata::tail_start(PLACEHOLDER_KEY, parquet_metadata.metadata())?;
     draft.part(
         names::PARQUET.to_owned(),
@@ -236,15 +205,13 @@ pub(super) fn derive(
         &BlockSums::of(file).encode(),
     );
 
-    let (mut index, directory) = ids::build(kind, chunks, 0, grain.id_block_bytes());
+    let (mut index, directory) = ids::build(kind, chunks, 0, ID_BLOCK_BYTES);
     let span = (0, index.len() as u64);
     draft.head.sections.insert(names::IDS.to_owned(), span);
     draft.part(names::ID_DIRECTORY.to_owned(), &directory.encode());
     let id_filter = directory.filter.encode();
     let id_filter_position = draft.parts.len();
-    if grain == Grain::Fine {
-        draft.part(names::ID_CHECKS.to_owned(), &directory.encode_checks());
-    }
+    draft.part(names::ID_CHECKS.to_owned(), &directory.encode_checks());
     for attr in schema.system_attributes() {
         schedule::append(&mut draft, &mut index, chunks, attr)?;
     }
@@ -273,13 +240,7 @@ pub(super) fn derive(
     for (attr, text) in schema.texts() {
         if has_values(&draft.head, attr) {
             let sums;
-            (terms_start, sums) = add_text(
-                &mut draft,
-                &mut index,
-                chunks,
-                (attr, &text.analysis),
-                grain,
-            )?;
+            (terms_start, sums) = add_text(&mut draft, &mut index, chunks, (attr, &text.analysis))?;
             text_sums.insert(attr, sums);
         }
     }
@@ -302,13 +263,7 @@ pub(super) fn derive(
         [terms_start, attributes_start],
         clusters,
     );
-    let lead = lead
-        + add_id_filter(
-            &mut draft,
-            &mut index,
-            (&id_filter, id_filter_position),
-            grain,
-        );
+    let lead = lead + add_id_filter(&mut draft, &mut index, (&id_filter, id_filter_position));
     draft.part(
         names::INDEX_SUMS.to_owned(),
         &BlockSums::of(&index).encode(),
@@ -473,11 +428,10 @@ fn add_id_filter(
     draft: &mut FooterDraft,
     index: &mut Vec<u8>,
     (filter, position): (&[u8], usize),
-    grain: Grain,
 ) -> usize {
     let name = || names::ID_FILTER.to_owned();
     // Half a block is room for the head and the last checksums.
-    if grain == Grain::Coarse || filter.len() <= draft.parts.len() + SUM_BLOCK_BYTES / 2 {
+    if filter.len() <= draft.parts.len() + SUM_BLOCK_BYTES / 2 {
         draft.insert_part(name(), position, filter);
         return 0;
     }
@@ -542,18 +496,11 @@ fn add_text(
     index: &mut Vec<u8>,
     chunks: &[RecordBatch],
     (attr, analysis): (AttrId, &Analysis),
-    grain: Grain,
 ) -> Result<(usize, TextSums)> {
     let mut analyzer = Analyzer::new(analysis);
-    let index_draft = index::build_text(
-        chunks,
-        attr,
-        grain.text_detail(),
-        index.len() as u64,
-        |texts, on_token| {
-            analyzer.tokenize(texts, on_token);
-        },
-    )?;
+    let index_draft = index::build_text(chunks, attr, index.len() as u64, |texts, on_token| {
+        analyzer.tokenize(texts, on_token);
+    })?;
     let mut lists_end = index.len();
     for (section, bytes) in index_draft.sections {
         draft.section(text_section_name(attr, section), index, &bytes);

@@ -30,7 +30,7 @@ pub struct TextDraft {
     pub position_sum: u64,
 }
 
-/// The facts that an index records of each token in each row.
+/// The facts about each token in each row that a search loads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TextDetail {
     /// The number of its occurrences.
@@ -95,7 +95,6 @@ impl PostingsBuffer {
 pub fn build_text(
     chunks: &[RecordBatch],
     attr: AttrId,
-    detail: TextDetail,
     start: u64,
     mut tokenize: impl FnMut(&[&str], &mut dyn FnMut(&str, Occurrence)),
 ) -> Result<TextDraft> {
@@ -161,12 +160,12 @@ pub fn build_text(
     let mut sections = Vec::new();
     let offsets_start = start + positions.len() as u64;
     // Without them, phrases are read from the texts.
-    let position_sections = (detail == TextDetail::Positions
-        && u32::try_from(positions.len()).is_ok())
-    .then(|| PositionSections {
-        positions: start..offsets_start,
-        offsets: offsets_start..offsets_start + offsets.len() as u64,
-    });
+    let position_sections = u32::try_from(positions.len())
+        .is_ok()
+        .then(|| PositionSections {
+            positions: start..offsets_start,
+            offsets: offsets_start..offsets_start + offsets.len() as u64,
+        });
     if position_sections.is_some() {
         sections.extend([
             (TextSection::Positions, positions),

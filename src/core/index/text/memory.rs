@@ -25,7 +25,7 @@ impl TextInMemory {
         attr: AttrId,
         tokenize: impl FnMut(&[&str], &mut dyn FnMut(&str, Occurrence)),
     ) -> Result<Self> {
-        let draft = build_text(chunks, attr, TextDetail::Positions, 0, tokenize)?;
+        let draft = build_text(chunks, attr, 0, tokenize)?;
         let sections: Vec<u8> = draft
             .sections
             .into_iter()

@@ -43,7 +43,7 @@ fn rows(texts: &[Option<String>]) -> RecordBatch {
 /// Builds an index, and a file that holds it at a non-zero offset.
 fn made(texts: &[Option<String>]) -> (TextIndex, Bytes) {
     let chunks = [rows(texts)];
-    let draft = build_text(&chunks, ATTR, TextDetail::Positions, 100, cut).expect("built");
+    let draft = build_text(&chunks, ATTR, 100, cut).expect("built");
     let mut file = vec![7; 100];
     let mut places = Vec::new();
     for (section, bytes) in draft.sections {
@@ -337,8 +337,7 @@ fn text_index_fails_verification_against_different_tokens_or_lengths() {
     let texts = |last: &str| ["a b", "a", "", last].map(|text| Some(text.to_owned()));
     let (index, file) = made(&texts("b b c"));
     for (other, is_alike) in [("c b b", true), ("b c c", false), ("b b", false)] {
-        let draft =
-            build_text(&[rows(&texts(other))], ATTR, TextDetail::Positions, 0, cut).expect("built");
+        let draft = build_text(&[rows(&texts(other))], ATTR, 0, cut).expect("built");
         let proved = verify_text(&index, &draft.sums, &file);
         assert_eq!(proved.is_ok(), is_alike, "{other}");
         assert!(
@@ -349,14 +348,7 @@ fn text_index_fails_verification_against_different_tokens_or_lengths() {
     // Corrupt only the lengths.
     let mut damaged = file.to_vec();
     damaged[index.lengths().start as usize] += 1;
-    let draft = build_text(
-        &[rows(&texts("b b c"))],
-        ATTR,
-        TextDetail::Positions,
-        0,
-        cut,
-    )
-    .expect("built");
+    let draft = build_text(&[rows(&texts("b b c"))], ATTR, 0, cut).expect("built");
     assert!(verify_text(&index, &draft.sums, &damaged.into()).is_err());
 }
 
@@ -442,13 +434,7 @@ fn symbols_are_stored_in_the_high_bits_of_a_position() {
             },
         );
     };
-    let draft = build_text(
-        &[rows(&[Some(String::new())])],
-        ATTR,
-        TextDetail::Positions,
-        0,
-        with_symbols,
-    );
+    let draft = build_text(&[rows(&[Some(String::new())])], ATTR, 0, with_symbols);
     let positions = vec![0x83, 0x80, 0x80, 0x80, 0x80, 0x80, 0xc0, 0x10];
     assert_eq!(
         draft.expect("built").sections[0],

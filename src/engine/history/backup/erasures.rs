@@ -10,7 +10,6 @@ use crate::error::{Code, ErrorKind, Result};
 use crate::format::backup::{BACKUPS, Backup};
 use crate::format::erasure::ErasureMarker;
 use crate::format::path;
-use crate::lsm::erasure;
 use crate::maintain::erasure::erased_documents_error;
 use crate::store::Bucket;
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
@@ -57,17 +56,9 @@ impl Repository {
         Ok(())
     }
 
-    /// The URL to record, unless the bucket is the server's own or is kept at a format level without erasures.
-    fn url_to_record(&self) -> Option<&str> {
-        if self.shared.options.format_level < erasure::LEVEL {
-            return None;
-        }
-        self.url.as_deref()
-    }
-
     /// Tells erasures that the name has backups in this bucket. Errors: `Unavailable`.
     pub(super) async fn record_location(&self) -> Result<()> {
-        if let Some(url) = self.url_to_record() {
+        if let Some(url) = self.url.as_deref() {
             let key = ErasureMarker::location(url).key(&self.namespace);
             let content = Bytes::from(url.to_owned());
             self.shared.bucket.put(&key, content).await?;
@@ -77,7 +68,7 @@ impl Repository {
 
     /// Records this bucket if the name has backups in it and `markers` lack it, as after an earlier release. Errors: `Unavailable`.
     pub(crate) async fn learn_location(&self, markers: &[ErasureMarker]) -> Result<()> {
-        if let Some(url) = self.url_to_record()
+        if let Some(url) = self.url.as_deref()
             && !markers.contains(&ErasureMarker::location(url))
             && !self.is_empty().await?
         {
@@ -99,7 +90,7 @@ impl Repository {
 
     /// Forgets this bucket if the name has nothing left in it, not even as noncurrent versions. Errors: `Unavailable`.
     pub(super) async fn forget_empty_location(&self) -> Result<()> {
-        if let Some(url) = self.url_to_record()
+        if let Some(url) = self.url.as_deref()
             && !self.bucket.keeps_versions()
             && self.is_empty().await?
         {

@@ -28,9 +28,9 @@ use super::backup::Repository;
 use super::{COMMIT_ATTEMPTS_MAX, check_running};
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
+use crate::lsm::State;
 use crate::lsm::shared_erasures::MarkLink;
 use crate::lsm::state::Lifecycle;
-use crate::lsm::{State, erasure};
 use crate::maintain::erasure::{ErasureProgress, ErasureWork, commit_mark, cut_history, run_round};
 use crate::namespace::{Namespace, View};
 use crate::types::filter::Filter;
@@ -52,7 +52,6 @@ pub(crate) async fn check_erasure(namespace: &Arc<Namespace>, request: &Erase) -
 
 async fn check_settings(namespace: &Namespace, request: &Erase) -> Result<()> {
     let (shared, url) = (&namespace.shared, request.backup_url.as_deref());
-    shared.options.check_level("erasure", erasure::LEVEL)?;
     chosen_repository(shared, &namespace.name, url).await?;
     Ok(())
 }

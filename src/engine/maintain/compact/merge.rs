@@ -173,7 +173,7 @@ async fn build_output(
     output_plan: &MergePart,
     view: &View,
 ) -> Result<SealedSegment> {
-    let schema = namespace.shared.options.stored_schema(&view.schema);
+    let schema = view.schema.with_seq();
     let attributes = schema.attributes.values();
     let attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     let taken_rows = output_plan.taken(inputs.len());
@@ -202,10 +202,9 @@ async fn build_output(
     drop(row_memory);
     let rows = output_plan.rows();
     let shared = clusters_to_share(namespace, view, rows).await;
-    let format_level = namespace.shared.options.format_level;
     let seal = move || {
         let _memory = seal_memory;
-        codec::seal_at_level(&batches, &schema, &shared, format_level, &TwoThreadExecutor)
+        codec::seal_with_clusters(&batches, &schema, &shared, &TwoThreadExecutor)
     };
     let sealed_segment = namespace.shared.compute.run_background(seal).await??;
     if sealed_segment.rows == rows {

@@ -189,9 +189,7 @@ pub(super) async fn build_due_indexes(
 #[boxed]
 async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<bool> {
     let shared = &namespace.shared;
-    let Some(sizes) = shared.options.vector_index_sizes() else {
-        return Ok(false);
-    };
+    let sizes = shared.options.vector_index_sizes();
     let obsolete_key = |state: &State| {
         vector_policy::pick_obsolete(state, shared.options.vector_index.min_rows)
             .map(|index| index.key().to_owned())

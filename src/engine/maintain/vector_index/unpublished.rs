@@ -15,7 +15,7 @@ use crate::lsm::{IndexedRows, LoadJob, Segment};
 use crate::namespace::Namespace;
 use crate::types::AttrId;
 
-/// Builds an index of `attribute` over the segments, and lists it in them, if the format level allows one.
+/// Builds an index of `attribute` over the segments, and lists it in them.
 #[boxed]
 pub(crate) async fn index_unpublished(
     namespace: &Namespace,
@@ -23,9 +23,6 @@ pub(crate) async fn index_unpublished(
     attribute: AttrId,
     segments: &mut [Segment],
 ) -> Result<()> {
-    if namespace.shared.options.vector_index_sizes().is_none() {
-        return Ok(());
-    }
     let input = load_input(namespace, load, attribute, segments)?;
     let (built, _) = build(
         namespace,
@@ -58,7 +55,7 @@ pub(crate) async fn advance_unpublished(
         } else {
             let members = open_members().await?;
             let n_vectors = u64::from(count_vectors(&members));
-            if !partition_rows(namespace, &input).is_ok_and(|n_rows| n_vectors > n_rows) {
+            if n_vectors <= partition_rows(namespace, &input) {
                 index_unpublished(namespace, load, attribute.id, &mut indexing.segments).await?;
                 indexing.n_attributes += 1;
                 continue;

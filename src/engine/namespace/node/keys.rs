@@ -14,7 +14,7 @@ use crate::format::record::{self, Genesis};
 use crate::lsm::State;
 use crate::store::encryption::{check_key, with_key};
 use crate::store::{Bucket, CreateOutcome, Layer, StoreError};
-use crate::types::encryption::{self, EncryptionKey};
+use crate::types::encryption::EncryptionKey;
 use crate::types::lock::{Mutex, RwLock};
 use crate::types::{NamespaceId, NamespaceName};
 
@@ -134,8 +134,6 @@ impl NodeState {
                 key.name
             )));
         }
-        self.options
-            .check_level("an encryption key", encryption::LEVEL)?;
         check_key(&*self.bucket, key, &path::probe(self.entropy.next_u128())).await
     }
 }

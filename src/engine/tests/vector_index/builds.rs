@@ -4,24 +4,18 @@ use super::*;
 use crate::store::count::CountingLayer;
 
 #[tokio::test(start_paused = true)]
-async fn vector_index_is_built_once_in_the_background_from_format_level_11_on() {
-    for (format_level, n_files) in [(10, 0), (11, 3)] {
-        let bucket = memory();
-        let options = EngineOptions {
-            format_level,
-            ..automatic()
-        };
-        let engine = server(&bucket, 1, options);
-        load(&engine, 900).await;
-        sleep_ms(SETTLED_MS).await;
-        assert_eq!(stored_files(&bucket).await.len(), n_files, "{format_level}");
-        // A request finds nothing more to build.
-        build(&engine).await;
-        let files = stored_files(&bucket).await;
-        assert_eq!(files.len(), n_files, "{format_level}");
-        assert_eq!(named_files(&*state(&engine).await), files);
-        assert_matches_exact(&engine, &format!("level {format_level}")).await;
-    }
+async fn vector_index_is_built_once_in_the_background() {
+    let bucket = memory();
+    let engine = server(&bucket, 1, automatic());
+    load(&engine, 900).await;
+    sleep_ms(SETTLED_MS).await;
+    let files = stored_files(&bucket).await;
+    assert_eq!(files.len(), 3);
+    // A request finds nothing more to build.
+    build(&engine).await;
+    assert_eq!(stored_files(&bucket).await, files);
+    assert_eq!(named_files(&*state(&engine).await), files);
+    assert_matches_exact(&engine, "built").await;
 }
 
 #[tokio::test(start_paused = true)]

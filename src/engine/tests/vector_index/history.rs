@@ -89,22 +89,3 @@ async fn copy_and_restored_backup_start_without_a_vector_index_and_get_their_own
         assert_matches_exact_in(&builder, target, &everything(), SOURCE_ROWS, &case).await;
     }
 }
-
-#[tokio::test(start_paused = true)]
-async fn server_at_format_level_5_refuses_to_restore_segments_of_level_6() {
-    let bucket = memory();
-    let engine = indexed(&bucket, SOURCE_ROWS).await;
-    let (source, target) = (name(), other_name("restored"));
-    let report = engine.backups().create(&source, "full", None, true).await;
-    report.expect("a backup");
-    let options = EngineOptions {
-        format_level: 5,
-        ..manual()
-    };
-    let older_engine = server(&bucket, 2, options);
-    let report = older_engine
-        .backups()
-        .restore(&source, "full", None, Some(&target));
-    let error = report.await.expect_err("a refusal");
-    assert!(error.message().contains("`wal.format_level` 6"), "{error}");
-}

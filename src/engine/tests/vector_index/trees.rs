@@ -79,13 +79,11 @@ async fn tree_keeps_every_row_through_appends_deletes_and_merges_and_leaves_no_w
 }
 
 #[tokio::test(start_paused = true)]
-async fn append_writes_the_root_that_its_format_level_allows_whatever_the_base_has() {
+async fn append_writes_the_root_that_its_options_ask_for_whatever_the_base_has() {
     let bucket = due_for_an_append().await;
-    for (round, (format_level, index_level)) in (0..).zip([(15, 11), (16, 16), (15, 11)]) {
-        let options = EngineOptions {
-            format_level,
-            ..in_partitions()
-        };
+    for (round, (root_partitions_max, index_level)) in (0..).zip([(32, 11), (0, 16), (32, 11)]) {
+        let mut options = in_partitions();
+        options.vector_index.root_partitions_max = root_partitions_max;
         let engine = server(&bucket, 2 + round, options);
         add_segment(&engine, 1_050 + 100 * round..1_150 + 100 * round).await;
         build(&engine).await;

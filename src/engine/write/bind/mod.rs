@@ -85,8 +85,7 @@ pub struct BoundPatches {
     pub given: Vec<PatchedAttribute>,
 }
 
-/// Binds a write to the schema of its namespace. Lifetimes start at `now`, and `format_level` decides whether new vectors
-/// are optional. On error, no part of the write may be applied.
+/// Binds a write to the schema of its namespace. Lifetimes start at `now`. On error, no part of the write may be applied.
 ///
 /// Errors: `InvalidRequest` for everything the schema or a limit forbids; messages name the attribute,
 /// what was expected and found, and the row by index and id. `Unavailable` if the write was not prepared for the
@@ -95,7 +94,6 @@ pub fn bind(
     current_schema: &NamespaceSchema,
     write: &WriteBatch,
     now: Timestamp,
-    format_level: u16,
 ) -> Result<BoundWrite> {
     check_request_fields(write)?;
     if write.create_mode == CreateMode::Exclusive && *current_schema != NamespaceSchema::default() {
@@ -112,7 +110,6 @@ pub fn bind(
         write.schema.as_ref(),
         write.distance_metric,
         write.origin.is_cast(),
-        format_level,
     )?;
     check_prepared(&new_schema, write)?;
     let declared_schema = write.indexes_new_text.then(|| new_schema.clone());
@@ -147,7 +144,7 @@ pub fn bind(
         validator::index_new_text(declared_schema, &mut new_schema);
     }
     let metric = write.metric_for(&new_schema);
-    NewVectors::new(current_schema, format_level).admit(current_schema, &mut new_schema)?;
+    NewVectors::new(current_schema).admit(current_schema, &mut new_schema)?;
     schema::finalize(&mut new_schema, write.schema.as_ref(), metric)?;
     let condition = |condition: &Option<Condition>, first_document: Option<&Document>| {
         let condition = condition.as_ref();

@@ -14,16 +14,14 @@ use crate::types::{
 
 /// Binds schema declarations alone, as a schema update without documents does.
 ///
-/// Errors: `InvalidRequest` for a change of type, dimensions, id kind or metric, for new vectors that
-/// `format_level` does not allow, for vectors without a metric and a metric without vectors.
+/// Errors: `InvalidRequest` for a change of type, dimensions, id kind or metric, for vectors without a metric and a metric without vectors.
 pub fn bind_schema(
     current_schema: &NamespaceSchema,
     spec: &SchemaSpec,
     metric: Option<DistanceMetric>,
-    format_level: u16,
 ) -> Result<NamespaceSchema> {
-    let mut new_schema = declare(current_schema, Some(spec), metric, false, format_level)?;
-    NewVectors::new(current_schema, format_level).admit(current_schema, &mut new_schema)?;
+    let mut new_schema = declare(current_schema, Some(spec), metric, false)?;
+    NewVectors::new(current_schema).admit(current_schema, &mut new_schema)?;
     finalize(&mut new_schema, Some(spec), metric)?;
     Ok(new_schema)
 }
@@ -84,7 +82,6 @@ pub(super) fn declare(
     spec: Option<&SchemaSpec>,
     requested_metric: Option<DistanceMetric>,
     casts: bool,
-    format_level: u16,
 ) -> Result<NamespaceSchema> {
     let mut new_schema = current_schema.clone();
     let Some(spec) = spec else {
@@ -128,7 +125,7 @@ pub(super) fn declare(
         .filter(|(name, _)| !system::is_expiry_field(name))
     {
         let is_new = new_schema.get(name).is_none();
-        declare_attribute(&mut new_schema, name, attribute, format_level)?;
+        declare_attribute(&mut new_schema, name, attribute)?;
         if is_new {
             new_schema.set_own_metric(
                 name,
@@ -211,7 +208,6 @@ fn declare_attribute(
     new_schema: &mut NamespaceSchema,
     name: &str,
     spec: &AttributeSpec,
-    format_level: u16,
 ) -> Result<()> {
     schema::validate_attribute_name(name)?;
     if !spec.kind.may_filter() && spec.filterable == Some(true) {
@@ -259,7 +255,7 @@ fn declare_attribute(
     let Some(existing) = new_schema.attributes.get_mut(name) else {
         let (regex, glob) = (spec.regex == Some(true), spec.glob == Some(true));
         let fuzzy = spec.fuzzy == Some(true);
-        let full_text = full_text(name, spec, None, format_level)?;
+        let full_text = full_text(name, spec, None)?;
         let is_embedded = matches!(spec.embed, Some(EmbedChange::Declare(_)));
         // Attributes for full-text, pattern or vector search are rarely filtered on too, and the extra index is costly.
         let is_searched = regex || glob || fuzzy || full_text.is_some() || is_embedded;
@@ -303,7 +299,7 @@ fn declare_attribute(
         existing.regex = spec.regex.unwrap_or(existing.regex);
         existing.glob = spec.glob.unwrap_or(existing.glob);
         existing.fuzzy = spec.fuzzy.unwrap_or(existing.fuzzy);
-        existing.full_text = full_text(name, spec, existing.full_text, format_level)?;
+        existing.full_text = full_text(name, spec, existing.full_text)?;
     }
     Ok(())
 }
@@ -343,14 +339,13 @@ fn full_text(
     name: &str,
     spec: &AttributeSpec,
     current_options: Option<FullText>,
-    format_level: u16,
 ) -> Result<Option<FullText>> {
     let change = match &spec.full_text {
         None => return Ok(current_options),
         Some(None) => return Ok(None),
         Some(Some(change)) => change,
     };
-    let text = change.of(current_options.or(Some(FullText::at_level(format_level))));
+    let text = change.of(current_options.or(Some(FullText::of_new_attribute())));
     text.check()
         .map_err(|problem| Error::invalid(format!("attribute `{name}`: {problem}")))?;
     let is_list = spec.kind == AttributeType::Array(ScalarType::String);

@@ -3,7 +3,7 @@ mod optional_vectors;
 
 use std::sync::Arc;
 
-use super::BoundWrite;
+use super::{BoundWrite, bind_schema};
 use crate::error::{ErrorKind, Result};
 use crate::filter::raw;
 use crate::rows::{RowsBuilder, concat, row_bytes, take_rows, value_at, vector_nulls, vectors};
@@ -13,18 +13,8 @@ use crate::types::{
     AttributeType, DistanceMetric, DocId, IdKind, NamespaceSchema, Timestamp, Value,
 };
 
-const FORMAT_LEVEL: u16 = NamespaceSchema::OPTIONAL_VECTORS_LEVEL;
-
 fn bind(schema: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite> {
-    super::bind(schema, write, Timestamp(0), FORMAT_LEVEL)
-}
-
-fn bind_schema(
-    schema: &NamespaceSchema,
-    spec: &SchemaSpec,
-    metric: Option<DistanceMetric>,
-) -> Result<NamespaceSchema> {
-    super::bind_schema(schema, spec, metric, FORMAT_LEVEL)
+    super::bind(schema, write, Timestamp(0))
 }
 
 fn spec(attributes: &[(&str, &str)]) -> SchemaSpec {

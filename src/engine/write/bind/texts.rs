@@ -98,7 +98,6 @@ impl EmbeddingPlan {
         current_schema: &NamespaceSchema,
         write: &WriteBatch,
         now: Timestamp,
-        format_level: u16,
     ) -> Result<Self> {
         // A schema alone may also cast attributes.
         let schema = schema::declare(
@@ -106,7 +105,6 @@ impl EmbeddingPlan {
             write.schema.as_ref(),
             write.distance_metric,
             !write.has_values(),
-            format_level,
         )?;
         let target_plan = |(name, embedding): (&str, &Embedding)| TargetPlan {
             name: name.into(),

@@ -28,16 +28,14 @@ impl<'a> Validator<'a> {
         current_schema: &NamespaceSchema,
         write: &'a WriteBatch,
         now: Timestamp,
-        format_level: u16,
     ) -> Result<Self> {
         let mut new_schema = schema::declare(
             current_schema,
             write.schema.as_ref(),
             write.distance_metric,
             false,
-            format_level,
         )?;
-        let new_vectors = NewVectors::new(current_schema, format_level);
+        let new_vectors = NewVectors::new(current_schema);
         new_vectors.admit(current_schema, &mut new_schema)?;
         finalize(&mut new_schema, write)?;
         Ok(Self {

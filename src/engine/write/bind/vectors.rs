@@ -8,19 +8,15 @@ use crate::types::NamespaceSchema;
 pub(super) enum NewVectors {
     /// The first write of a namespace: they are required, and must all come at once.
     FirstWrite,
-    /// A later write at this format level, which has no optional vectors: as in a first write.
-    OlderFormat(u16),
     /// A later write: documents may lack them.
     Optional,
 }
 
 impl NewVectors {
     /// Chooses the rule from the schema before the request.
-    pub(super) fn new(current_schema: &NamespaceSchema, format_level: u16) -> Self {
+    pub(super) fn new(current_schema: &NamespaceSchema) -> Self {
         if current_schema.id_kind.is_none() && current_schema.attributes.is_empty() {
             Self::FirstWrite
-        } else if format_level < NamespaceSchema::OPTIONAL_VECTORS_LEVEL {
-            Self::OlderFormat(format_level)
         } else {
             Self::Optional
         }
@@ -43,18 +39,10 @@ impl NewVectors {
             }
             match self {
                 Self::Optional => attribute.optional = true,
-                Self::FirstWrite if attribute.optional => {}
-                _ if previous_schema.vectors().is_empty() => {}
+                Self::FirstWrite if attribute.optional || previous_schema.vectors().is_empty() => {}
                 Self::FirstWrite => {
                     return Err(Error::invalid(format!(
                         "vector attribute `{name}` cannot be added in the middle of a first write: declare it in `schema`"
-                    )));
-                }
-                Self::OlderFormat(format_level) => {
-                    return Err(Error::invalid(format!(
-                        "vector attribute `{name}` cannot be added: optional vectors need `wal.format_level` {}, found \
-                         {format_level}: raise it once all servers on this store are upgraded",
-                        NamespaceSchema::OPTIONAL_VECTORS_LEVEL
                     )));
                 }
             }

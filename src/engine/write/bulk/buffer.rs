@@ -121,22 +121,20 @@ impl RunBuffer {
         }
         let (schema, documents) = (Arc::clone(&state.schema), Arc::clone(batch));
         let now = self.shared.clock.now();
-        let format_level = self.shared.options.format_level;
         let memory = growth::reserve(&self.shared, &self.name, &schema, batch).await?;
         let bind_batch = move || {
             let _memory = memory;
             allocator::purge();
-            bind::bind(&schema, &documents, now, format_level)
+            bind::bind(&schema, &documents, now)
         };
         let bound_write = self.shared.compute.run(bind_batch).await??;
         if bound_write.schema_changed {
             return Ok(None);
         }
-        let author = batch.author.clone();
         Ok(Some(PendingBatch {
             batch: Batch::new(bound_write, key),
             schema: Arc::clone(&state.schema),
-            author: author.filter(|_| self.shared.options.records_authors()),
+            author: batch.author.clone(),
         }))
     }
 

@@ -131,13 +131,12 @@ async fn upload_and_commit(
     view: &View,
 ) -> Result<CommittedRun> {
     let claim = view.seq;
-    let schema = namespace.shared.options.stored_schema(&view.schema);
-    let format_level = namespace.shared.options.format_level;
+    let schema = view.schema.with_seq();
     let seal_bytes = SEAL_MEMORY_FACTOR * run.bytes();
     let seal = move || {
         let _memory = JobClaim::at_once(seal_bytes);
         allocator::purge();
-        draft.seal_at_level(&schema, claim.next(), format_level)
+        draft.seal(&schema, claim.next())
     };
     let sealed_segment = namespace.shared.compute.run_background(seal).await??;
     let index_file = sealed_segment.index.clone();

@@ -19,7 +19,7 @@ use super::embed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::{deletions, path};
 use crate::lsm::entry::{ClaimKind, Id16, WriteEntry};
-use crate::lsm::{Entry, LoadJob, State, load};
+use crate::lsm::{Entry, LoadJob, State};
 use crate::maintain;
 use crate::namespace::{Namespace, NodeState};
 use crate::store::create_once;
@@ -40,30 +40,13 @@ pub(crate) fn bind_sample(
     schema: &NamespaceSchema,
     sample: &WriteBatch,
 ) -> Result<BoundWrite> {
-    check_level(shared)?;
     check_quotas(shared, name)?;
     if schema.has_embeddings() || embed::is_needed(Some(schema), sample) {
         return Err(Error::invalid(
             "a distributed load calls no model: load the texts first and then add `embed`, which embeds them in the background",
         ));
     }
-    bind(
-        schema,
-        sample,
-        shared.clock.now(),
-        shared.options.format_level,
-    )
-}
-
-fn check_level(shared: &NodeState) -> Result<()> {
-    let level = shared.options.format_level;
-    if level < load::LEVEL {
-        return Err(Error::invalid(format!(
-            "a distributed load needs `wal.format_level` {}, found {level}: raise it once all servers on this store are upgraded",
-            load::LEVEL
-        )));
-    }
-    Ok(())
+    bind(schema, sample, shared.clock.now())
 }
 
 fn check_quotas(shared: &NodeState, name: &NamespaceName) -> Result<()> {
@@ -99,7 +82,6 @@ pub(crate) async fn declare(namespace: &Arc<Namespace>, sample: &WriteBatch) -> 
 
 /// Takes the claim of a load. Errors: as a write.
 pub(crate) async fn begin(namespace: &Arc<Namespace>) -> Result<LoadJob> {
-    check_level(&namespace.shared)?;
     let claim_entry = |state: &State, _| {
         maintain::check_writable(namespace, state)?;
         Ok(Some(Entry::Claim {
@@ -119,16 +101,14 @@ pub(crate) async fn begin(namespace: &Arc<Namespace>) -> Result<LoadJob> {
     // So that this node ends the claim if the load is abandoned.
     maintain::consider_collection(namespace);
     let (shared, schema) = (&namespace.shared, Arc::clone(&namespace.view().schema));
-    let (policy, sizes) = (
-        shared.options.compaction.policy,
-        shared.options.vector_index_sizes(),
-    );
+    let policy = shared.options.compaction.policy;
+    let sizes = shared.options.vector_index_sizes();
     let index_rows =
         schema
             .vectors()
             .into_iter()
             .filter_map(|(_, attribute)| match attribute.kind {
-                AttributeType::Vector { dims, .. } => Some(sizes?(dims as usize).partition_rows),
+                AttributeType::Vector { dims, .. } => Some(sizes(dims as usize).partition_rows),
                 _ => None,
             });
     Ok(LoadJob {
@@ -153,7 +133,6 @@ pub(crate) async fn abort(namespace: &Arc<Namespace>, job: &LoadJob) {
 
 /// Checks that a load can still be published. Errors: `Conflict`; as `check_writable`.
 fn check_running(namespace: &Namespace, state: &State, job: &LoadJob) -> Result<()> {
-    check_level(&namespace.shared)?;
     maintain::check_writable(namespace, state)?;
     let cause = if namespace.id() != job.namespace {
         "the namespace was deleted".to_owned()

@@ -73,10 +73,10 @@ impl SegmentWriter {
 
     async fn add(&mut self, batch: Arc<WriteBatch>, memory: GrowthPermit) -> Result<()> {
         let (shared, schema) = (&self.namespace.shared, Arc::clone(&self.job.schema));
-        let (now, format_level) = (shared.clock.now(), shared.options.format_level);
+        let now = shared.clock.now();
         let bind_batch = move || {
             let _memory = memory;
-            bind(&schema, &batch, now, format_level)
+            bind(&schema, &batch, now)
         };
         let bound_write = shared.compute.run(bind_batch).await??;
         if bound_write.schema_changed {
@@ -108,8 +108,7 @@ impl SegmentWriter {
         }
         let (namespace, claim) = (&self.namespace, self.job.claim);
         let (schema, clusters) = (Arc::clone(&self.job.schema), self.sample_clusters().await);
-        let stored_schema = namespace.shared.options.stored_schema(&schema);
-        let format_level = namespace.shared.options.format_level;
+        let stored_schema = schema.with_seq();
         let seal = move || {
             let draft = SegmentDraft::new(
                 &last_rows(&batches)?,
@@ -120,7 +119,7 @@ impl SegmentWriter {
             drop(batches);
             allocator::purge();
             // The position of the commit is unknown. That of the claim tells these versions from all others just as well.
-            draft.seal_at_level(&stored_schema, claim, format_level)
+            draft.seal(&stored_schema, claim)
         };
         let sealed_segment = namespace.shared.compute.run_background(seal).await??;
         let mut n_tried = 0;

@@ -12,6 +12,8 @@ const LEAF_ROWS_MAX: usize = 128;
 const LEAVES_PER_ROOT: usize = 24;
 /// The centroids of a partition, as `f32`, take at most the memory divided by this: a task holds four copies in a third of it.
 const CENTROID_MEMORY_DIVISOR: usize = 12;
+/// The number of leaves that a tree must stay below, also through appends.
+const LEAVES_MAX: usize = 1 << 30;
 
 /// The parameters of a build.
 #[derive(Debug, Clone, Copy)]
@@ -26,8 +28,6 @@ pub struct BuildOptions {
     pub seed: u64,
     /// The working memory, beside that for a few thousand vectors. A leaf is always written whole, even a huge one of duplicates.
     pub memory_bytes: usize,
-    /// The number of leaves that the tree must stay below, also through appends.
-    pub max_leaves: usize,
 }
 
 impl BuildOptions {
@@ -40,12 +40,12 @@ impl BuildOptions {
     /// The number of leaves to train. Appended rows get their share of the leaves that all rows would get.
     pub(super) fn leaves(&self, base: Option<&Tree>) -> usize {
         let Some(base) = base else {
-            return leaves_for(self.rows).min(self.max_leaves / 2);
+            return leaves_for(self.rows);
         };
         let rows = self.rows.saturating_add(base.rows);
         let share = leaves_for(rows) * self.rows as usize / rows.max(1) as usize;
         // Training may add some, and fillers complete each group.
-        let room = self.max_leaves.saturating_sub(base.outlier_leaf() as usize) / 4;
+        let room = LEAVES_MAX.saturating_sub(base.outlier_leaf() as usize) / 4;
         share.min(room).max(1)
     }
 
@@ -71,23 +71,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leaves_stay_small_at_any_size_unless_their_number_is_limited() {
+    fn leaves_stay_small_at_any_size() {
         for (rows, leaf_rows) in [
             (1_000_000, 64),
             (5_000_000, 93),
             (50_000_000, 128),
             (1 << 31, 128),
         ] {
-            let options = |max_leaves| BuildOptions {
+            let options = BuildOptions {
                 metric: DistanceMetric::Cosine,
                 dims: 64,
                 rows,
                 seed: 1,
                 memory_bytes: 1 << 20,
-                max_leaves,
             };
-            assert_eq!(rows as usize / options(1 << 30).leaves(None), leaf_rows);
-            assert!(options(1 << 20).leaves(None) <= 1 << 19);
+            assert_eq!(rows as usize / options.leaves(None), leaf_rows);
         }
     }
 }

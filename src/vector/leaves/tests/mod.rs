@@ -62,7 +62,6 @@ fn options(metric: DistanceMetric, vectors: &[f32], dims: usize) -> BuildOptions
         rows: (vectors.len() / dims) as u32,
         seed: 1,
         memory_bytes: 64 << 20,
-        max_leaves: 1 << 30,
     }
 }
 

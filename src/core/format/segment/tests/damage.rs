@@ -56,7 +56,7 @@ fn malformed_footer_with_valid_checksum_does_not_panic() {
         for mask in [1, 0x80, 0xff] {
             let mut bad = payload.to_vec();
             bad[at] ^= mask;
-            let sealed_bad = frame::seal(ObjectKind::Footer, &bad);
+            let sealed_bad = frame::seal_at(ObjectKind::Footer, ICEBERG_LEVEL, &bad);
             let used = catch_unwind(AssertUnwindSafe(|| {
                 let Ok(footer) = Footer::decode("idx", &sealed_bad) else {
                     return;

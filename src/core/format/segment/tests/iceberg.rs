@@ -1,4 +1,4 @@
-//! The Parquet files of format level 6, as other readers see them.
+//! The Parquet files of segments, as other readers see them.
 
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use ::parquet::basic::ConvertedType;
@@ -9,8 +9,6 @@ use arrow_array::types::{Int64Type, UInt64Type};
 use arrow_schema::DataType;
 
 use super::*;
-use crate::error::Code;
-use crate::format::frame::{self, ObjectKind};
 
 /// Appends the field ids of a field and its descendants, except the repeated groups within lists and maps.
 fn collect_field_ids(field: &Type, field_ids: &mut Vec<i32>) {
@@ -29,7 +27,7 @@ fn collect_field_ids(field: &Type, field_ids: &mut Vec<i32>) {
 
 #[test]
 fn parquet_fields_have_unique_ids_and_no_unsigned_or_fixed_size_list_type() {
-    let sample = sample_at_level(IdKind::Uint, &all_types(), 20, 1, 6);
+    let sample = sample(IdKind::Uint, &all_types(), 20, 1);
     let reader = ParquetRecordBatchReaderBuilder::try_new(sample.sealed.parquet).unwrap();
     let mut field_ids = Vec::new();
     for column in reader.parquet_schema().root_schema().get_fields() {
@@ -54,14 +52,7 @@ fn ids_above_i64_max_are_stored_as_negative_with_valid_statistics_and_order() {
         builder.push_row(DocId::Uint(id), &[]).unwrap();
     }
     let batches = [builder.finish().unwrap().1];
-    let sealed = seal_at_level(
-        &batches,
-        &schema,
-        &SharedClusters::default(),
-        6,
-        &InlineExecutor,
-    )
-    .unwrap();
+    let sealed = seal(&batches, &schema).unwrap();
 
     let reader = ParquetRecordBatchReaderBuilder::try_new(sealed.parquet.clone()).unwrap();
     let Some(Statistics::Int64(bounds)) = reader.metadata().row_group(0).column(0).statistics()
@@ -84,17 +75,4 @@ fn ids_above_i64_max_are_stored_as_negative_with_valid_statistics_and_order() {
     let mut read = ColumnRead::new(&footer, &[], true, None).unwrap();
     let own = joined(&read_all(&mut read, &sealed.parquet).unwrap());
     assert_eq!(own.column(0).as_primitive::<UInt64Type>().values()[..], ids);
-}
-
-#[test]
-fn footer_is_refused_unless_its_format_level_matches_the_parquet_file() {
-    for (format_level, footer_level, other_level) in [(5, 1, 6), (6, 6, 1)] {
-        let sample = sample_at_level(IdKind::String, &[], 3, 1, format_level);
-        let footer = footer_bytes(&sample.sealed);
-        let (level, payload) = frame::open_any("idx", ObjectKind::Footer, footer).unwrap();
-        assert_eq!(level, footer_level);
-        let relabelled = frame::seal_at(ObjectKind::Footer, other_level, payload);
-        let error = Footer::decode("idx", &relabelled).unwrap_err();
-        assert_eq!(error.code(), Code::UnknownFormat);
-    }
 }

@@ -191,26 +191,9 @@ struct Sample {
 
 /// Seals random rows; the sample's `rows` are the expected output, in order.
 fn sample(kind: IdKind, attributes: &[AttributeType], n_rows: u64, seed: u64) -> Sample {
-    sample_at_level(kind, attributes, n_rows, seed, 1)
-}
-
-fn sample_at_level(
-    kind: IdKind,
-    attributes: &[AttributeType],
-    n_rows: u64,
-    seed: u64,
-    format_level: u16,
-) -> Sample {
     let schema = schema(kind, attributes);
     let batches = batches(&schema, n_rows, 700, seed);
-    let sealed = seal_at_level(
-        &batches,
-        &schema,
-        &SharedClusters::default(),
-        format_level,
-        &InlineExecutor,
-    )
-    .unwrap();
+    let sealed = seal(&batches, &schema).unwrap();
     let joined = rows::concat(&batches, &schema).unwrap();
     let ids = rows::ids_of(rows::id_column(&joined));
     let mut order: Vec<u32> = (0..joined.num_rows() as u32).collect();

@@ -35,15 +35,15 @@ fn dense_types() -> Vec<AttributeType> {
 #[test]
 fn point_read_equals_a_column_read_for_every_type_with_and_without_known_dictionaries() {
     let few_types = [STRING, AttributeType::Array(ScalarType::Bool)];
-    for (kind, types, n_rows, level) in [
-        (IdKind::Uint, &dense_types()[..], 1, 6),
-        (IdKind::Uint, &dense_types(), 9_003, 1),
-        (IdKind::Uuid, &dense_types(), 9_003, FINE_GRAIN_LEVEL),
-        (IdKind::String, &dense_types(), 70, 6),
+    for (kind, types, n_rows) in [
+        (IdKind::Uint, &dense_types()[..], 1),
+        (IdKind::Uint, &dense_types(), 9_003),
+        (IdKind::Uuid, &dense_types(), 9_003),
+        (IdKind::String, &dense_types(), 70),
         // Two row groups.
-        (IdKind::String, &few_types, 132_000, FINE_GRAIN_LEVEL),
+        (IdKind::String, &few_types, 132_000),
     ] {
-        let sample = sample_at_level(kind, types, n_rows, 3, level);
+        let sample = sample(kind, types, n_rows, 3);
         let (attrs, mut seed, mut dictionaries) =
             (attrs(&sample.schema), Seed(n_rows), Dictionaries::new());
         for round in 0..12 {
@@ -109,14 +109,7 @@ fn ten_rows_decode_ten_small_pages_whatever_the_size_of_their_texts() {
         let ids: Vec<DocId> = (0..n_rows).map(|row| id(IdKind::Uuid, row)).collect();
         let columns = vec![rows::id_array(IdKind::Uuid, &ids).unwrap(), Arc::new(texts)];
         let batch = RecordBatch::try_new(rows::arrow_schema(&schema), columns).unwrap();
-        let sealed = seal_at_level(
-            &[batch],
-            &schema,
-            &SharedClusters::new(),
-            FINE_GRAIN_LEVEL,
-            &InlineExecutor,
-        )
-        .unwrap();
+        let sealed = seal(&[batch], &schema).unwrap();
         let footer = Footer::open("idx", &sealed.footer, footer_bytes(&sealed)).unwrap();
         let rows = Vec::from_iter((0..10).map(|index| (index * n_rows / 10) as u32));
         let columns = (&attrs(&schema)[..], false);
@@ -151,7 +144,7 @@ fn ten_rows_decode_ten_small_pages_whatever_the_size_of_their_texts() {
 #[test]
 fn id_blocks_give_the_id_of_any_row_and_have_their_checksums() {
     for kind in kinds() {
-        let sample = sample_at_level(kind, &[], 3_001, 5, FINE_GRAIN_LEVEL);
+        let sample = sample(kind, &[], 3_001, 5);
         let (footer, rows) = (&sample.footer, Vec::from_iter(0..3_001));
         let mut ids = Vec::new();
         for read in footer.row_id_reads(&rows).unwrap() {

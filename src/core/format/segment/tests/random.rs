@@ -24,7 +24,6 @@ proptest! {
         types in prop::collection::vec(any_type(), 0..12),
         n_rows in 1_u64..2_500,
         seed in any::<u64>(),
-        format_level in 5_u16..=6,
     ) {
         // At most eight vector attributes are legal.
         let mut vectors = 0;
@@ -32,7 +31,7 @@ proptest! {
             vectors += usize::from(kind.is_vector());
             !kind.is_vector() || vectors <= 8
         }).collect();
-        let sample = sample_at_level(kinds()[kind], &types, n_rows, seed, format_level);
+        let sample = sample(kinds()[kind], &types, n_rows, seed);
         let all = attrs(&sample.schema);
         prop_assert_eq!(&joined(&read(&sample, &all, true, None)), &sample.rows);
         let mut seed = Seed(seed);

@@ -81,9 +81,9 @@ fn rebuilt_index_equals_a_fresh_one_under_the_new_schema() {
 }
 
 #[test]
-fn rebuilt_index_keeps_the_format_level_and_types_of_the_parquet_file() {
+fn rebuilt_index_keeps_the_types_of_the_parquet_file() {
     for kind in kinds() {
-        let sample = sample_at_level(kind, &all_types(), 65, 1, 6);
+        let sample = sample(kind, &all_types(), 65, 1);
         let rebuilt = again(&sample.sealed, &sample.schema).unwrap();
         assert!(rebuilt.index == sample.sealed.index, "{kind:?}");
         // Like `$seq`, dropped attributes are not in the schema.

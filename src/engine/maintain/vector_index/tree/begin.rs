@@ -8,8 +8,6 @@ use super::workspace::Workspace;
 use crate::boxed;
 use crate::error::Result;
 use crate::lsm::tree_build::{BuildInput, NewPartition, TreeBuild};
-use crate::lsm::vector_index::max_leaves;
-use crate::maintain::vector_index::files::discarded_error;
 use crate::maintain::vector_index::members::{Member, Window, base_reader, count_vectors};
 use crate::namespace::{Namespace, with_segment_context};
 use crate::vector::leaves::{BuildOptions, Round, Tree, TreePlan, encode_partition};
@@ -32,7 +30,6 @@ pub(super) fn build_options(
         rows: n_vectors,
         seed: input.claim.0,
         memory_bytes: namespace.shared.options.vector_index.build_memory(),
-        max_leaves: max_leaves(namespace.shared.options.format_level),
     }
 }
 
@@ -45,7 +42,7 @@ pub(in crate::maintain::vector_index) async fn begin(
     new_members: &[Arc<Member>],
 ) -> Result<Next> {
     let namespace = workspace.namespace;
-    let partition_rows = partition_rows(namespace, input)?;
+    let partition_rows = partition_rows(namespace, input);
     let base = open_base(namespace, input).await?;
     let n_vectors = count_vectors(members);
     let n_added = count_vectors(new_members);
@@ -186,12 +183,11 @@ async fn sample(input: &BuildInput, members: &[Arc<Member>], count: usize) -> Re
     Ok((numbers, vectors))
 }
 
-/// The rows of a partition of the input's tree. Errors: `Unavailable` if this server's format level has no trees.
+/// The rows of a partition of the input's tree.
 pub(in crate::maintain::vector_index) fn partition_rows(
     namespace: &Namespace,
     input: &BuildInput,
-) -> Result<u64> {
+) -> u64 {
     let sizes = namespace.shared.options.vector_index_sizes();
-    let sizes = sizes.ok_or_else(|| discarded_error(namespace, "`wal.format_level` is too low"))?;
-    Ok(sizes(input.dims).partition_rows)
+    sizes(input.dims).partition_rows
 }

@@ -47,7 +47,7 @@ pub(super) async fn write_tree(
     let n_vectors = u64::from(count_vectors(members));
     let new_members = Member::beyond_base(namespace, input, members).await?;
     let options = build_options(namespace, input, count_vectors(&new_members));
-    let is_small = n_vectors <= partition_rows(namespace, input)?
+    let is_small = n_vectors <= partition_rows(namespace, input)
         && Entries::max_record_bytes(options)
             <= (options.memory_bytes / HELD_RECORDS_DIVISOR) as u64;
     let workspace = if is_small {

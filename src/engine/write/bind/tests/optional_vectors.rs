@@ -1,10 +1,8 @@
 //! Vector attributes that are added after the first write.
 
-use super::{FORMAT_LEVEL, bind, bind_schema, json, spec, with_metric, write};
+use super::{bind, bind_schema, json, spec, with_metric, write};
 use crate::error::ErrorKind;
-use crate::types::{DistanceMetric, NamespaceSchema, Timestamp};
-use crate::write::bind::bind as bind_at_level;
-use crate::write::group::check_level;
+use crate::types::{DistanceMetric, NamespaceSchema};
 
 fn schema_with_vector() -> NamespaceSchema {
     let first = with_metric(write(json(r#"[{"id":1,"vector":[1]}]"#), &[]));
@@ -38,25 +36,6 @@ fn first_vector_attribute_added_to_a_namespace_needs_a_metric_and_sets_it() {
     let metric = Some(DistanceMetric::DotProduct);
     let schema = bind_schema(&first, &added, metric).expect("binds");
     assert_eq!((schema.metric, schema.level()), (metric, 6));
-}
-
-#[test]
-fn optional_vector_attribute_is_refused_below_format_level_6() {
-    let rows = json(r#"[{"id":2,"vector":[1],"w":[1,2]}]"#);
-    let request = with_metric(write(rows, &[("w", "[2]f32")]));
-    let bind_at =
-        |schema: NamespaceSchema, level: u16| bind_at_level(&schema, &request, Timestamp(0), level);
-    let bound = bind_at(schema_without_vector(), 5).expect("the first vectors");
-    assert_eq!(bound.schema.level(), 1);
-
-    let bound = bind_at(schema_with_vector(), FORMAT_LEVEL).expect("binds");
-    for error in [
-        bind_at(schema_with_vector(), 5).expect_err("a further vector"),
-        check_level(&bound.schema, 5).expect_err("a newer schema"),
-    ] {
-        let expected = "optional vectors need `wal.format_level` 6, found 5";
-        assert!(error.message().contains(expected), "{error}");
-    }
 }
 
 #[test]
