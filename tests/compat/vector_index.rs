@@ -1,16 +1,17 @@
 //! The goldens of vector indexes: their entries in the log and the manifest, a row map, and small stored indexes.
-//!
-//! The stored indexes have a directory, which only older releases write.
 
 use std::sync::Arc;
 
 use elacsym::error::Result;
 use elacsym::format::Slot;
 use elacsym::format::path::{self, SegmentFile};
-use elacsym::format::vector_index::{NumberedRow, TreeRoot, decode_row_map, encode_row_map};
+use elacsym::format::vector_index::{
+    NumberedRow, TreeRoot, decode_row_map, encode_row_map, identify,
+};
 use elacsym::lsm::vector_index::{BuiltVectorIndex, IndexMember};
-use elacsym::lsm::{Entry, IndexedRows, RowNumbers, SegmentId, State, VectorIndex};
-use elacsym::types::{DistanceMetric, ObjectRef, WalSeq};
+use elacsym::lsm::{Entry, IndexedRows, RowNumbers, SegmentId, State, TreeFiles, VectorIndex};
+use elacsym::runtime::SeededEntropy;
+use elacsym::types::{DistanceMetric, Entropy, ObjectRef, WalSeq};
 use elacsym::vector::ivf::DEFAULT_MISS_RATE;
 use elacsym::vector::leaves::JointSearch;
 
@@ -134,16 +135,19 @@ pub(crate) fn is_row_map(bytes: &[u8]) -> Result<bool> {
 
 /// The vector with a number. All are nearly orthogonal, so each is its own nearest by every metric.
 fn vector(number: u32) -> Vec<f32> {
-    let mut bytes = [0_u8; DIMS];
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(&number.to_le_bytes());
-    hasher.finalize_xof().fill(&mut bytes);
-    bytes.map(|byte| f32::from(byte) / 128.0 - 1.0).to_vec()
+    let entropy = SeededEntropy::new(number.into());
+    let component = |_| f32::from(entropy.next_u128() as u8) / 128.0 - 1.0;
+    (0..DIMS).map(component).collect()
 }
 
-/// The row numbers of a stored index, which differ from the positions of its rows.
-fn numbers() -> impl Iterator<Item = u32> {
-    (0..ROWS).map(|position| 300 * position + 1)
+/// An index from before trees is never searched, but a check of its store still verifies it.
+#[test]
+fn golden_directory_of_each_metric_is_intact() {
+    for name in ["euclidean", "cosine", "dot"] {
+        let path = format!("tests/golden/vector-index/v1.{name}.directory");
+        let bytes = std::fs::read(&path).expect("a golden file");
+        assert_eq!(identify(&path, &bytes).expect("it is intact"), "directory");
+    }
 }
 
 #[test]
@@ -153,15 +157,24 @@ fn golden_vector_index_of_each_metric_finds_the_nearest_row_among_few_candidates
         ("cosine", DistanceMetric::Cosine),
         ("dot", DistanceMetric::DotProduct),
     ] {
-        let stem = format!("tests/golden/vector-index/v1.{name}");
+        let stem = format!("tests/golden/vector-index/v2.{name}");
         let read = |kind| std::fs::read(format!("{stem}.{kind}")).expect("a golden file");
-        let [directory, leaves] = ["directory", "leaves"].map(read);
+        let [root, pages, leaves] = ["root", "pages", "leaves"].map(read);
         let index = VectorIndex {
             leaves: vec![file(4, 0, leaves.len() as u64)],
+            tree: Some(TreeFiles {
+                pages: vec![file(4, 1, pages.len() as u64)],
+                room: 0,
+                lists_branches: false,
+            }),
             ..index()
         };
-        let opened = TreeRoot::decode(&index, metric, DIMS, &directory);
+        let opened = TreeRoot::decode(&index, metric, DIMS, &root);
         let opened = opened.expect("it decodes").expect("it has rows");
+        opened
+            .tree
+            .load_partition(0, &pages)
+            .expect("its pages decode");
         assert!(opened.tree.probed_leaves_max() > 1, "{name}");
         let leaf_bytes = |leaf: u32| {
             opened.locate(leaf).map_or(&leaves[..0], |location| {
@@ -170,7 +183,7 @@ fn golden_vector_index_of_each_metric_finds_the_nearest_row_among_few_candidates
                 bytes
             })
         };
-        for number in numbers().step_by(7) {
+        for number in (0..ROWS).step_by(7) {
             let trees = vec![Arc::clone(&opened.tree)];
             let mut search = JointSearch::new(trees, &vector(number), 1, DEFAULT_MISS_RATE);
             while search.next_round().is_some() {

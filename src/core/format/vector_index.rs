@@ -55,7 +55,7 @@ impl TreeRoot {
         frame::seal_at(ObjectKind::VectorDirectory, LEVEL, &EMPTY_DIRECTORY)
     }
 
-    /// Decodes the root of `index`, or the directory of an index from before trees; `None` if no row has a vector.
+    /// Decodes the root of an index that is not [outdated](VectorIndex::is_outdated); `None` if no row has a vector.
     ///
     /// Errors: `Corrupted` naming the file; `Unavailable` for an unknown format.
     pub fn decode(
@@ -65,17 +65,21 @@ impl TreeRoot {
         bytes: &[u8],
     ) -> Result<Option<Self>> {
         let key = index.key();
-        let tree = if let Some(files) = &index.tree {
-            let (level, payload) = frame::open_any(key, ObjectKind::VectorTree, bytes)?;
-            frame::check_level(key, level, index.level())?;
-            Tree::from_root(Self::kind(files), metric, dims, payload)
-        } else {
+        let Some(files) = &index.tree else {
             let payload = open(key, ObjectKind::VectorDirectory, bytes)?;
-            if payload == EMPTY_DIRECTORY && index.leaves.is_empty() {
-                return Ok(None);
+            if payload != EMPTY_DIRECTORY || !index.leaves.is_empty() {
+                return Err(corrupt(
+                    key,
+                    "leaves of an index without a tree",
+                    "none",
+                    "some",
+                ));
             }
-            Tree::from_directory(metric, dims, payload)
+            return Ok(None);
         };
+        let (level, payload) = frame::open_any(key, ObjectKind::VectorTree, bytes)?;
+        frame::check_level(key, level, index.level())?;
+        let tree = Tree::from_root(Self::kind(files), metric, dims, payload);
         let tree = tree.map_err(|error| in_object(error, key))?;
         if !index
             .pages()

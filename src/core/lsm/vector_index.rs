@@ -82,6 +82,11 @@ pub(super) fn vector_index_files(segments: &[Arc<Segment>]) -> impl Iterator<Ite
 }
 
 impl VectorIndex {
+    /// Whether it is from before trees. No search reads such an index, and maintenance drops it.
+    pub fn is_outdated(&self) -> bool {
+        self.tree.is_none() && !self.leaves.is_empty()
+    }
+
     /// The format level that a reader must support.
     pub fn level(&self) -> u16 {
         match &self.tree {

@@ -74,12 +74,6 @@ impl<'a> Tier<'a> {
         })
     }
 
-    /// Whether it should be trained again even without new rows. That also converts an index from before trees.
-    fn is_due(&self) -> bool {
-        let is_old = |index: &Arc<VectorIndex>| index.tree.is_none() && !index.leaves.is_empty();
-        self.is_worn() || self.index.is_some_and(is_old)
-    }
-
     /// Whether a quarter of the rows that the index was trained on have been replaced, once `new_rows` are appended.
     fn is_stale(&self, new_rows: u64) -> bool {
         self.index.is_some_and(|index| {
@@ -120,11 +114,12 @@ pub fn live_share(segment: &Segment, rows: u64) -> u64 {
     rows.saturating_mul(segment.live_rows()) / segment.rows.max(1)
 }
 
-/// Finds an index whose attribute is gone, or that is worn and too small to be built again.
+/// Finds an index that is outdated, whose attribute is gone, or that is worn and too small to be built again.
 pub fn pick_obsolete(state: &State, min_rows: u64) -> Option<&Arc<VectorIndex>> {
     state.vector_indexes().into_iter().find(|index| {
         let tier = Tier::of_index(state, index);
-        state.schema.by_id(index.attribute).is_none()
+        index.is_outdated()
+            || state.schema.by_id(index.attribute).is_none()
             || (tier.is_worn() && tier.live_rows < min_rows.max(1))
     })
 }
@@ -202,7 +197,7 @@ fn pick_for(
         };
         let is_within_ratio = tier.live_rows <= rows_below.saturating_mul(ratio) && position > 0;
         rows_below += tier.live_rows;
-        if (is_within_ratio || tier.is_due())
+        if (is_within_ratio || tier.is_worn())
             && (sizes.min_rows..=sizes.max_rows).contains(&rows_below)
         {
             n_merged = position + 1;
@@ -341,16 +336,10 @@ mod tests {
     }
 
     #[test]
-    fn index_from_before_trees_is_trained_again_and_never_appended_to() {
-        let cases: [(&[Shape], &str); 3] = [
-            (&[(10_000, 0, "old")], "0old"),
-            (&[(10_000, 0, "old"), (600, 0, "")], "01old"),
-            (&[(10_000, 0, "A"), (200, 0, "old")], "1old"),
-        ];
-        for (shapes, expected) in cases {
-            let job = pick_build(&state(shapes), |_| SIZES, |_| true);
-            assert_eq!(summary(job), expected, "{shapes:?}");
-        }
+    fn index_from_before_trees_is_obsolete() {
+        let state = state(&[(10_000, 0, "A"), (200, 0, "old")]);
+        let obsolete = pick_obsolete(&state, SIZES.min_rows);
+        assert_eq!(obsolete.map(|index| index.key()), Some("old"));
     }
 
     #[test]

@@ -31,11 +31,6 @@ impl<'a> Reader<'a> {
         Ok(u32::from_le_bytes(self.read_bytes(1, 4)?.as_chunks().0[0]))
     }
 
-    pub(super) fn words(&mut self, count: usize) -> Result<Vec<u32>> {
-        let words = self.read_bytes(count, 4)?.as_chunks().0.iter();
-        Ok(words.map(|bytes| u32::from_le_bytes(*bytes)).collect())
-    }
-
     pub(super) fn floats(&mut self, count: usize) -> Result<Vec<f32>> {
         let floats = self.read_bytes(count, 4)?.as_chunks().0.iter();
         let floats: Vec<f32> = floats.map(|bytes| f32::from_le_bytes(*bytes)).collect();
@@ -54,7 +49,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a seed, and the dimensions, which must be `dims`.
-    pub(super) fn seed(&mut self, dims: usize) -> Result<u64> {
+    fn seed(&mut self, dims: usize) -> Result<u64> {
         let seed = u64::from(self.read_u32()?) | u64::from(self.read_u32()?) << 32;
         match self.read_u32()? as usize {
             found if found == dims => Ok(seed),

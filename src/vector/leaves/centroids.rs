@@ -151,7 +151,7 @@ impl Centroids {
 }
 
 /// Averages the biases of each group.
-pub(super) fn group_biases(biases: &[f32]) -> Vec<f32> {
+fn group_biases(biases: &[f32]) -> Vec<f32> {
     let mean = |group: &[f32]| group.iter().sum::<f32>() / group.len() as f32;
     biases.chunks(BLOCK_ROWS).map(mean).collect()
 }

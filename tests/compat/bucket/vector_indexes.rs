@@ -1,4 +1,4 @@
-//! The vector indexes of the golden buckets: searched as they are, converted, and built anew.
+//! The vector indexes of the golden buckets: searched as they are, replaced, and built anew.
 
 use elacsym::format::vector_index::identify;
 use serde_json::{Value, json};
@@ -12,31 +12,26 @@ const DIRECTORY_BYTES_MIN: usize = 128;
 
 #[test]
 fn golden_bucket_is_searched_by_its_vector_index_through_a_row_map() {
-    for version in versions_from("v8") {
-        let golden = Golden::read(version);
-        let files = golden.objects.keys().filter(|key| kind_of(key) == "vix");
-        let has_tree = versions_from("v13").any(|later| later == version);
-        assert!(
-            files.count() == 3 || has_tree,
-            "{version}: leaves, directory, row map"
-        );
-        let bucket = Folder::of(&golden.objects);
+    for version in versions_from("v13") {
+        let bucket = Folder::of(&Golden::read(version).objects);
         block(async {
             let server = Server::on(&bucket, 70).await;
+            let has_only_trees = versions_from("v19").any(|later| later == version);
             let query = indexed::nearest(10, 4);
-            assert!(server.probes_vector_index(&query).await, "{version}");
-            let query = partitioned::nearest(10, 4);
-            assert!(
-                !has_tree || server.probes_vector_index(&query).await,
+            assert_eq!(
+                server.probes_vector_index(&query).await,
+                has_only_trees,
                 "{version}"
             );
+            let query = partitioned::nearest(10, 4);
+            assert!(server.probes_vector_index(&query).await, "{version}");
             server.finish().await;
         });
     }
 }
 
 #[test]
-fn golden_vector_index_with_a_directory_is_converted_to_a_tree_and_answers_as_before() {
+fn golden_vector_index_with_a_directory_is_replaced_by_a_tree_and_answers_as_before() {
     // Later releases write only trees.
     for version in versions_from("v8").take_while(|version| *version != "v19") {
         let mut golden = Golden::read(version);
@@ -56,6 +51,7 @@ fn golden_vector_index_with_a_directory_is_converted_to_a_tree_and_answers_as_be
         assert_eq!(count_directories(), 1, "{version}");
         block(async {
             let server = Server::on(&bucket, 75).await;
+            assert!(!server.probes_vector_index(&query).await, "{version}");
             let build = story::step(
                 "POST",
                 "/v1/namespaces/indexed/compact?if_needed=true",

@@ -99,7 +99,7 @@ impl IndexStorage {
         )
     }
 
-    /// Creates a reader for each vector index of a state, without IO. Unchanged ones are taken from `previous_readers`.
+    /// Creates a reader for each vector index of a state that is not outdated, without IO. Unchanged ones are taken from `previous_readers`.
     pub fn readers(
         &self,
         state: &State,
@@ -121,6 +121,7 @@ impl IndexStorage {
         state
             .vector_indexes()
             .into_iter()
+            .filter(|index| !index.is_outdated())
             .filter_map(reader)
             .collect()
     }

@@ -8,7 +8,6 @@
 
 mod branch;
 mod costs;
-mod directory;
 mod group;
 mod pages;
 mod partition;
