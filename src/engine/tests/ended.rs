@@ -151,8 +151,8 @@ async fn undelete_after_its_period_is_refused_even_if_no_reaper_has_run() {
     engine.delete(&name()).await.expect("dropped");
     let error = engine.undelete(&name()).await.expect_err("it is over");
     assert_eq!(error.code(), Code::NamespaceReaped);
-    let patient = keeping(&bucket, 2, u64::MAX);
-    patient.undelete(&name()).await.expect("nothing is removed");
+    let keeper = keeping(&bucket, 2, u64::MAX);
+    keeper.undelete(&name()).await.expect("nothing is removed");
 }
 
 #[tokio::test]

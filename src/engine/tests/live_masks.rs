@@ -67,8 +67,8 @@ async fn commit_starts_the_lookup_of_deleted_rows_only_if_a_query_preceded_it() 
             }
         };
         // Only the first lookup leaves this thread, so an unwanted one would end at once.
-        let patience = Duration::from_millis(if is_queried { 60_000 } else { 20 });
-        let is_looked_up = tokio::time::timeout(patience, lookup).await.is_ok();
+        let timeout = Duration::from_millis(if is_queried { 60_000 } else { 20 });
+        let is_looked_up = tokio::time::timeout(timeout, lookup).await.is_ok();
         assert_eq!(is_looked_up, is_queried, "after row {id}");
     }
     assert_eq!(rows(&engine).await[..2], [(0, 0), (5, 0)]);

@@ -38,7 +38,7 @@ pub struct ClusterProbe {
     pub(super) distance: f32,
     /// Lower bound on the distance of any row in the cluster.
     pub(super) bound: f32,
-    /// Whether the query lies far outside the cluster, unlike the pilots that calibrate an index.
+    /// Whether the query lies far outside the cluster, unlike the calibration queries of an index.
     pub(super) is_far: bool,
     /// The position among all probes of a search, once it is selected.
     pub(super) rank: u32,

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::index::Cluster;
-use super::reach::{DEFAULT_MISS_RATE, PILOT_MISS_SHARE, Reach};
+use super::reach::{CALIBRATION_MISS_SHARE, DEFAULT_MISS_RATE, Reach};
 use crate::clustering::outliers;
 use crate::kernel;
 use crate::rabitq::{
@@ -309,7 +309,7 @@ impl Clusters {
         let min_clusters = (ROWS_PER_NEIGHBOUR * neighbours / rows_per_cluster) as usize;
         let clusters = self
             .reach
-            .clusters(neighbours, miss_rate * PILOT_MISS_SHARE)
+            .clusters(neighbours, miss_rate * CALIBRATION_MISS_SHARE)
             .max(min_clusters);
         clusters.max(1).min(self.len())
     }

@@ -7,13 +7,13 @@
 //! An index numbers *slots* in cluster order and records the row in each, so rows keep their own order.
 
 pub mod build;
+mod calibration;
 mod choose;
 mod clumps;
 mod clusters;
 mod division;
 mod index;
 mod neighbours;
-mod pilot;
 mod reach;
 mod scan;
 mod search;

@@ -1,10 +1,10 @@
-//! The number of clusters to probe for a miss rate, which `pilot.rs` calibrates.
+//! The number of clusters to probe for a miss rate, which `calibration.rs` calibrates.
 
 /// The default miss rate (1 - recall).
 pub const DEFAULT_MISS_RATE: f64 = 0.02;
-/// The share of the miss rate that pilots may lose in unprobed clusters. Short queries, which are unlike the rows, lose two and a
+/// The share of the miss rate that calibration queries may lose in unprobed clusters. Short queries, which are unlike the rows, lose two and a
 /// half times as much in a large index of text embeddings; quantization loses next to nothing.
-pub(super) const PILOT_MISS_SHARE: f64 = 0.4;
+pub(super) const CALIBRATION_MISS_SHARE: f64 = 0.4;
 
 /// Calibrated neighbour counts; other counts follow a power law.
 pub(super) const NEIGHBOUR_COUNTS: [usize; 2] = [10, 100];

@@ -23,8 +23,8 @@ mod tests;
 mod tree;
 
 pub use build::{
-    Assigner, BuildOptions, Calibration, Entries, Parents, PilotSearches, Round, RowCentroids,
-    Trainer, TreePlan,
+    Assigner, BuildOptions, Calibration, CalibrationSearches, Entries, Parents, Round,
+    RowCentroids, Trainer, TreePlan,
 };
 pub use search::{
     BlockSearch, Cutoffs, HitFinder, HitQuery, JointSearch, LeafData, ListCandidate, ListedBlock,

@@ -1,7 +1,7 @@
 //! The stop rule: a search goes on while its later leaves still yield near rows.
 //!
 //! Of the best few dozen rows so far, those first seen in the last three quarters of the probes are *late*. A search probes
-//! `patience * (1 + late)` leaves. This evens out the gain of the last probe across queries, which is the cheapest way to a mean
+//! `stop_threshold * (1 + late)` leaves. This evens out the gain of the last probe across queries, which is the cheapest way to a mean
 //! recall. The rule needs no model of distances, so it holds for every metric, under filters, and for queries unlike the rows.
 //!
 //! In a search of several indexes, the best rows are those of all, and each index counts its own late ones.
@@ -9,16 +9,16 @@
 //! A filter that follows the vectors can reject the whole region of the query. An index may then have no best row, and so no late one,
 //! only because its matches are still ahead. There the rejected rows that are as near as the best ones show how far the search has come.
 
-/// The share of the miss rate that pilots may lose in unprobed leaves. Short queries, which are unlike the rows, lose twice as much
+/// The share of the miss rate that calibration queries may lose in unprobed leaves. Short queries, which are unlike the rows, lose twice as much
 /// on text embeddings.
-const PILOT_MISS_SHARE: f64 = 0.5;
-/// The number of neighbours that the patience is calibrated for.
+const CALIBRATION_MISS_SHARE: f64 = 0.5;
+/// The number of neighbours that the stop threshold is calibrated for.
 pub(super) const CALIBRATED_K: usize = 10;
 /// Number of calibrated miss rates: 1/2, 1/4 and so on.
 pub(super) const CALIBRATED_MISS_RATES: usize = 8;
-/// Growth of the patience for each halving of the miss rate beyond the calibrated ones.
+/// Growth of the stop threshold for each halving of the miss rate beyond the calibrated ones.
 const GROWTH_PER_HALVING: f64 = 2.5;
-/// The patience grows with this power of the number of neighbours. Measured on text embeddings, up to a thousand.
+/// The stop threshold grows with this power of the number of neighbours. Measured on text embeddings, up to a thousand.
 const NEIGHBOUR_EXPONENT: f32 = 0.4;
 /// An index counts as holding at least this part of an even share of the best rows, and this part of all.
 const MIN_PART_OF_EVEN_SHARE: f32 = 0.5;
@@ -35,13 +35,13 @@ const MAX_LATE_REJECTED_SHARE: f32 = 0.25;
 
 /// A query is far from all rows if the squared distance of its nearest is this many times the spread of the leaves around it.
 const FAR_DISTANCE_RATIO: f32 = 3.0;
-/// The least factor on its patience. Its nearest rows lie at the rims of many leaves, which no pilot has shown.
-const FAR_PATIENCE_FACTOR: f32 = 4.0;
+/// The least factor on its stop threshold. Its nearest rows lie at the rims of many leaves, which no calibration query has shown.
+const FAR_STOP_THRESHOLD_FACTOR: f32 = 4.0;
 
 /// Maximum leaves of a round, which a caller holds at once.
 const MAX_ROUND_LEAVES: usize = 512;
-/// The leaves that a typical search probes, over its patience, and their growth with the number of neighbours.
-const TYPICAL_PROBES_PER_PATIENCE: f32 = 7.0;
+/// The leaves that a typical search probes, over its stop threshold, and their growth with the number of neighbours.
+const TYPICAL_PROBES_PER_STOP_THRESHOLD: f32 = 7.0;
 const TYPICAL_PROBES_EXPONENT: f32 = 0.5;
 
 /// The number of best rows that the rule looks at in a search for `k`.
@@ -58,12 +58,14 @@ pub(super) fn next_round_end(n_probed: usize) -> usize {
 ///
 /// While a search at most doubles, every row that it finds is late, so the share of late ones is at least that of those so far.
 /// The rounds in which even that share is too large are scanned as one, up to that doubling or [`MAX_ROUND_LEAVES`].
-pub(super) fn earliest_stop(ranks: &[u32], n_probed: usize, patience: f32) -> usize {
+pub(super) fn earliest_stop(ranks: &[u32], n_probed: usize, stop_threshold: f32) -> usize {
     let max_end = n_probed + n_probed.min(MAX_ROUND_LEAVES);
     let mut end = next_round_end(n_probed);
     loop {
         let late_share = late_share(ranks, end);
-        if next_round_end(end) > max_end || patience <= max_patience(end, late_share, late_share) {
+        if next_round_end(end) > max_end
+            || stop_threshold <= max_stop_threshold(end, late_share, late_share)
+        {
             return end;
         }
         end = next_round_end(end);
@@ -71,11 +73,11 @@ pub(super) fn earliest_stop(ranks: &[u32], n_probed: usize, patience: f32) -> us
 }
 
 /// The round end from `n_probed` on at which a search would stop if it found no better rows, given the ranks of its best ones.
-pub(super) fn least_probes(ranks: &[u32], n_probed: usize, patience: f32) -> usize {
+pub(super) fn least_probes(ranks: &[u32], n_probed: usize, stop_threshold: f32) -> usize {
     let goes_on = |end: usize| {
         // Without rows, none is late.
         let late_share = count_late(ranks, end) as f32 / ranks.len().max(1) as f32;
-        patience > max_patience(end, late_share, late_share)
+        stop_threshold > max_stop_threshold(end, late_share, late_share)
     };
     let mut end = n_probed;
     while end < u32::MAX as usize && goes_on(end) {
@@ -103,9 +105,9 @@ pub(super) fn share(n_late: u32, n_rows: u32) -> f32 {
     }
 }
 
-/// The largest patience that stops in an index after `n_probed` leaves, given the share of the best rows that are late in it and in
+/// The largest stop threshold that stops in an index after `n_probed` leaves, given the share of the best rows that are late in it and in
 /// any index. It is 0 while most are late, since the search has then not passed the region of the query.
-pub(super) fn max_patience(n_probed: usize, late_share: f32, joint_late_share: f32) -> f32 {
+pub(super) fn max_stop_threshold(n_probed: usize, late_share: f32, joint_late_share: f32) -> f32 {
     if joint_late_share > 0.5 {
         return 0.0;
     }
@@ -132,48 +134,48 @@ impl RejectedCounts {
     }
 }
 
-/// The patience at which pilot queries miss 1/2, 1/4 and so on of their neighbours.
+/// The stop threshold at which calibration queries miss 1/2, 1/4 and so on of their neighbours.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(super) struct Patience(pub(super) [f32; CALIBRATED_MISS_RATES]);
+pub(super) struct StopThresholds(pub(super) [f32; CALIBRATED_MISS_RATES]);
 
-impl Patience {
-    /// The patience for ten neighbours at a miss rate.
+impl StopThresholds {
+    /// The stop threshold for ten neighbours at a miss rate.
     pub(super) fn for_miss_rate(&self, miss_rate: f64) -> f32 {
-        let halvings = (-(PILOT_MISS_SHARE * miss_rate).log2() - 1.0).max(0.0);
+        let halvings = (-(CALIBRATION_MISS_SHARE * miss_rate).log2() - 1.0).max(0.0);
         let index = (halvings as usize).min(CALIBRATED_MISS_RATES - 1);
-        let patience = f64::from(self.0[index]);
+        let stop_threshold = f64::from(self.0[index]);
         let growth = self
             .0
             .get(index + 1)
-            .map_or(GROWTH_PER_HALVING, |next_patience| {
-                f64::from(*next_patience) / patience
+            .map_or(GROWTH_PER_HALVING, |next_stop_threshold| {
+                f64::from(*next_stop_threshold) / stop_threshold
             });
-        (patience * growth.powf(halvings - index as f64)) as f32
+        (stop_threshold * growth.powf(halvings - index as f64)) as f32
     }
 }
 
 /// The number of leaves that a typical search for `neighbours` rows probes.
-pub(super) fn typical_probes(patience: f32, neighbours: f32) -> f32 {
+pub(super) fn typical_probes(stop_threshold: f32, neighbours: f32) -> f32 {
     let growth = (neighbours / CALIBRATED_K as f32).max(1.0);
-    TYPICAL_PROBES_PER_PATIENCE * patience * growth.powf(TYPICAL_PROBES_EXPONENT)
+    TYPICAL_PROBES_PER_STOP_THRESHOLD * stop_threshold * growth.powf(TYPICAL_PROBES_EXPONENT)
 }
 
-/// The factor on the patience of one of `n_indexes` that holds a share of the best rows. Fewer of them can be late in it, and the
+/// The factor on the stop threshold of one of `n_indexes` that holds a share of the best rows. Fewer of them can be late in it, and the
 /// misses of all indexes add up. Measured on text embeddings, in up to 32 indexes.
 pub(super) fn share_factor(share: f32, n_indexes: usize) -> f32 {
     let min_share = MIN_SHARE.max(MIN_PART_OF_EVEN_SHARE / n_indexes as f32);
     share.max(min_share).sqrt().recip()
 }
 
-/// The least factor on the patience, given the squared distance of the k-th nearest row and the spread of the nearest leaves.
+/// The least factor on the stop threshold, given the squared distance of the k-th nearest row and the spread of the nearest leaves.
 pub(super) fn far_factor(distance: f32, spread: f32) -> f32 {
     match distance > FAR_DISTANCE_RATIO * spread {
-        true => FAR_PATIENCE_FACTOR,
+        true => FAR_STOP_THRESHOLD_FACTOR,
         false => 1.0,
     }
 }
 
-/// The factor on the patience for another number of `neighbours`, which includes the nearer rows that a filter rejects.
+/// The factor on the stop threshold for another number of `neighbours`, which includes the nearer rows that a filter rejects.
 pub(super) fn neighbour_factor(neighbours: f32) -> f32 {
     (neighbours / CALIBRATED_K as f32)
         .max(1.0)
@@ -193,17 +195,22 @@ mod tests {
     }
 
     /// The end of each round of a search.
-    fn round_ends(ranks: &[u32], patience: f32, next_end: impl Fn(usize) -> usize) -> Vec<usize> {
+    fn round_ends(
+        ranks: &[u32],
+        stop_threshold: f32,
+        next_end: impl Fn(usize) -> usize,
+    ) -> Vec<usize> {
         let unless_stopped = |end: &usize| {
             let late_share = late_share(&best_ranks(ranks, *end), *end);
-            (patience > max_patience(*end, late_share, late_share)).then(|| next_end(*end))
+            (stop_threshold > max_stop_threshold(*end, late_share, late_share))
+                .then(|| next_end(*end))
         };
         std::iter::successors(Some(0), unless_stopped).collect()
     }
 
-    fn merged_round_ends(ranks: &[u32], patience: f32) -> Vec<usize> {
-        let next_end = |end| earliest_stop(&best_ranks(ranks, end), end, patience);
-        round_ends(ranks, patience, next_end)
+    fn merged_round_ends(ranks: &[u32], stop_threshold: f32) -> Vec<usize> {
+        let next_end = |end| earliest_stop(&best_ranks(ranks, end), end, stop_threshold);
+        round_ends(ranks, stop_threshold, next_end)
     }
 
     #[test]
@@ -220,21 +227,21 @@ mod tests {
         #[test]
         fn forecast_is_exact_once_the_best_rows_are_found(
             ranks in prop::collection::vec(0..50_u32, 1..=witnesses(CALIBRATED_K)),
-            patience in 50.0..400.0_f32,
+            stop_threshold in 50.0..400.0_f32,
         ) {
-            let ends = round_ends(&ranks, patience, next_round_end);
+            let ends = round_ends(&ranks, stop_threshold, next_round_end);
             for n_probed in ends.iter().filter(|end| **end >= 50) {
-                prop_assert_eq!(Some(&least_probes(&ranks, *n_probed, patience)), ends.last());
+                prop_assert_eq!(Some(&least_probes(&ranks, *n_probed, stop_threshold)), ends.last());
             }
         }
 
         #[test]
         fn merged_rounds_stop_where_single_ones_do_and_stay_bounded(
             ranks in prop::collection::vec(prop_oneof![0..8_u32, 0..100_u32, 0..3_000_u32], 1..120),
-            patience in 2.0..400.0_f32,
+            stop_threshold in 2.0..400.0_f32,
         ) {
-            let ends = merged_round_ends(&ranks, patience);
-            let single_ends = round_ends(&ranks, patience, next_round_end);
+            let ends = merged_round_ends(&ranks, stop_threshold);
+            let single_ends = round_ends(&ranks, stop_threshold, next_round_end);
             prop_assert_eq!(ends.last(), single_ends.last());
             prop_assert!(ends.is_sorted_by(|start, end| start < end && end - start <= MAX_ROUND_LEAVES));
         }

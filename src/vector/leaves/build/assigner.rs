@@ -17,7 +17,7 @@ use crate::leaves::bytes::put_words;
 use crate::leaves::ranking::{Probe, Stage};
 use crate::rabitq::{RowCodeBits, ScanEncoder, snap};
 
-/// Rows that are compared with the pilots together. Few at first, when every row is still a neighbour of every pilot.
+/// Rows that are compared with the calibration queries together. Few at first, when every row is still a neighbour of every query.
 const COMPARED_ROWS_MIN: usize = 128;
 const COMPARED_ROWS_MAX: usize = 1_024;
 /// In training, the groups that are scanned for a row, in square roots of their number, and the leaves that are then scored.
@@ -205,7 +205,7 @@ impl Assigner {
         let assignment = Assignment::among(&probes, |position| {
             (centroid(position), candidates[position].bias)
         });
-        // Without a base, the pilots have yet to choose the spills.
+        // Without a base, the calibration queries have yet to choose the spills.
         let max_cost = if self.plan.has_base() {
             self.plan.tuning.max_spill_cost
         } else {
@@ -249,7 +249,7 @@ impl Assigner {
         }
     }
 
-    /// Shows the pilots the rows of a batch that have an assignment: all in the last round, and none before.
+    /// Shows the calibration queries the rows of a batch that have an assignment: all in the last round, and none before.
     fn calibrate(&mut self, rows: &[u32], placed: &[f32], assignments: &[Assignment]) {
         let dims = self.plan.space.padded_dims();
         let mut start = 0;

@@ -1,4 +1,4 @@
-//! The choice of a new tree's spills and patience, from what the tasks of the last round have seen.
+//! The choice of a new tree's spills and stop threshold, from what the tasks of the last round have seen.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,24 +6,24 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 
 use super::assign::Assignment;
-use super::pilots::PilotNeighbours;
+use super::neighbours::CalibrationNeighbours;
 use super::plan::TreePlan;
 use super::replays::{Replays, SPILLS_PER_ROW, cheapest};
 use crate::error::Result;
 use crate::leaves::bytes::{Reader, corrupted, put_words};
 use crate::leaves::probes::Probes;
 use crate::leaves::stop::{CALIBRATED_K, witnesses};
-use crate::leaves::tree::{Page, PilotChoices, Tree};
+use crate::leaves::tree::{Page, Tree, Tuning};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, scaled_to};
 
-/// The fewest and the most leaves that are ranked for a pilot. A neighbour beyond them counts as never found.
+/// The fewest and the most leaves that are ranked for a calibration query. A neighbour beyond them counts as never found.
 const MIN_RANKED_LEAVES: usize = 256;
 const MAX_RANKED_LEAVES: usize = 16_384;
 
-/// The nearest rows of each pilot with their leaves, and the number of offered spills of each cost.
+/// The nearest rows of each calibration query with their leaves, and the number of offered spills of each cost.
 #[derive(Debug)]
 pub struct Calibration {
-    neighbours: PilotNeighbours<Assignment>,
+    neighbours: CalibrationNeighbours<Assignment>,
     offers_by_cost: Vec<usize>,
 }
 
@@ -31,7 +31,7 @@ impl Calibration {
     /// Starts without any row.
     pub fn new(plan: &TreePlan) -> Self {
         Self {
-            neighbours: PilotNeighbours::new(&plan.space, &plan.pilots),
+            neighbours: CalibrationNeighbours::new(&plan.space, &plan.calibration_queries),
             offers_by_cost: vec![0; usize::from(u16::MAX)],
         }
     }
@@ -66,8 +66,8 @@ impl Calibration {
             &mut bytes,
             counts.flat_map(|(cost, count)| [cost, *count as u32]),
         );
-        for (pilot, distance, assignment) in self.neighbours.all() {
-            put_words(&mut bytes, [pilot, distance.to_bits()]);
+        for (query_number, distance, assignment) in self.neighbours.all() {
+            put_words(&mut bytes, [query_number, distance.to_bits()]);
             assignment.put(&mut bytes);
         }
         bytes
@@ -82,11 +82,11 @@ impl Calibration {
                 reader.read_u32()? as usize;
         }
         while !reader.0.is_empty() {
-            let (pilot, distance) = (reader.read_u32()?, f32::from_bits(reader.read_u32()?));
+            let (query_number, distance) = (reader.read_u32()?, f32::from_bits(reader.read_u32()?));
             let assignment = Assignment::read(&mut reader)?;
-            if !self.neighbours.offer(pilot, distance, assignment) {
+            if !self.neighbours.offer(query_number, distance, assignment) {
                 return Err(corrupted(format!(
-                    "a pilot of the plan, found number {pilot}"
+                    "a calibration query of the plan, found number {query_number}"
                 )));
             }
         }
@@ -94,11 +94,11 @@ impl Calibration {
     }
 
     /// Ends the collection of rows.
-    pub fn into_searches(self, plan: Arc<TreePlan>) -> PilotSearches {
+    pub fn into_searches(self, plan: Arc<TreePlan>) -> CalibrationSearches {
         let max_costs = SPILLS_PER_ROW.map(|spills| {
             leading_within(&self.offers_by_cost, spills * plan.n_rows as usize) as u16
         });
-        PilotSearches {
+        CalibrationSearches {
             plan,
             neighbours: self.neighbours.into_nearest(),
             max_costs,
@@ -107,29 +107,29 @@ impl Calibration {
     }
 }
 
-/// The searches of the pilots among the new centroids, whose pages are loaded as for any search.
+/// The searches of the calibration queries among the new centroids, whose pages are loaded as for any search.
 #[derive(Debug)]
-pub struct PilotSearches {
+pub struct CalibrationSearches {
     plan: Arc<TreePlan>,
-    /// The neighbours of each pilot, nearest first.
+    /// The neighbours of each calibration query, nearest first.
     neighbours: Vec<Vec<Assignment>>,
     /// For each choice of spills, the cost from which a spill is refused.
     max_costs: [u16; SPILLS_PER_ROW.len()],
-    /// For each choice, each pilot that has run and each of its neighbours, the rank of the first leaf that holds the neighbour.
+    /// For each choice, each query that has run and each of its neighbours, the rank of the first leaf that holds the neighbour.
     first_ranks: [Vec<Vec<u32>>; SPILLS_PER_ROW.len()],
 }
 
-impl PilotSearches {
-    /// The number of pilots that have run.
+impl CalibrationSearches {
+    /// The number of calibration queries that have run.
     pub fn n_done(&self) -> usize {
         self.first_ranks[0].len()
     }
 
-    /// Runs the next pilots in a [tree of the centroids](TreePlan::open_centroids). Returns the pages that a pilot lacks; none once
+    /// Runs the next calibration queries in a [tree of the centroids](TreePlan::open_centroids). Returns the pages that a query lacks; none once
     /// all have run.
     pub fn run(&mut self, tree: &Arc<Tree>) -> Vec<Page> {
-        for pilot in self.n_done()..self.neighbours.len() {
-            let ranks = match self.rank_leaves(tree, pilot) {
+        for query_number in self.n_done()..self.neighbours.len() {
+            let ranks = match self.rank_leaves(tree, query_number) {
                 Ok(ranks) => ranks,
                 Err(missing_pages) => return missing_pages,
             };
@@ -140,7 +140,12 @@ impl PilotSearches {
                     let ranks = leaves.filter_map(|leaf| ranks.get(&leaf).copied());
                     ranks.min().unwrap_or(u32::MAX)
                 };
-                first_ranks.push(self.neighbours[pilot].iter().map(first_rank).collect());
+                first_ranks.push(
+                    self.neighbours[query_number]
+                        .iter()
+                        .map(first_rank)
+                        .collect(),
+                );
             }
         }
         Vec::new()
@@ -150,12 +155,12 @@ impl PilotSearches {
     fn rank_leaves(
         &self,
         tree: &Arc<Tree>,
-        pilot: usize,
+        query_number: usize,
     ) -> std::result::Result<HashMap<u32, u32, FixedState>, Vec<Page>> {
         let plan = &self.plan;
         let query = CodeQuery::new(
             &plan.space,
-            &scaled_to(plan.query_norm, &plan.pilots[pilot].1),
+            &scaled_to(plan.query_norm, &plan.calibration_queries[query_number].1),
         );
         let mut probes = Probes::new(Arc::clone(tree), &query);
         let mut ranks = HashMap::default();
@@ -170,7 +175,9 @@ impl PilotSearches {
             let ranked = probes.first(&query, n_ranked).iter().zip(0..);
             let new_probes = ranked.skip(ranks.len() - 1);
             ranks.extend(new_probes.map(|(probe, rank)| (probe.leaf, rank)));
-            let mut witnesses = self.neighbours[pilot].iter().take(witnesses(CALIBRATED_K));
+            let mut witnesses = self.neighbours[query_number]
+                .iter()
+                .take(witnesses(CALIBRATED_K));
             if n_ranked >= MAX_RANKED_LEAVES
                 || witnesses.all(|witness| ranks.contains_key(&witness.primary))
             {
@@ -180,7 +187,7 @@ impl PilotSearches {
         }
     }
 
-    /// Returns the plan with the spills that make the searches cheapest. All pilots have run in `tree`.
+    /// Returns the plan with the spills that make the searches cheapest. All calibration queries have run in `tree`.
     pub fn finish(self, tree: &Tree) -> TreePlan {
         let plan = &*self.plan;
         let n_ranked = tree.leaves().min(MAX_RANKED_LEAVES);
@@ -202,10 +209,10 @@ impl PilotSearches {
                 max_cost,
             )
         });
-        let (max_spill_cost, patience) = cheapest(choices);
+        let (max_spill_cost, stop_threshold) = cheapest(choices);
         TreePlan {
-            tuning: PilotChoices {
-                patience,
+            tuning: Tuning {
+                stop_threshold,
                 max_spill_cost,
             },
             ..plan.clone()

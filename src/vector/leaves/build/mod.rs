@@ -7,7 +7,7 @@
 //! ```text
 //! let (plan, parents) = TreePlan::new(options, base, sample, n_partitions);
 //! Seed, Refine, Refine: assign all rows; train each partition
-//! Fill: assign all rows; replay the pilots; fill each partition, those of the base too
+//! Fill: assign all rows; replay the calibration queries; fill each partition, those of the base too
 //! plan.encode_root(..)
 //! ```
 //!
@@ -20,15 +20,15 @@ mod bias;
 mod calibration;
 mod clustering;
 mod entries;
+mod neighbours;
 mod options;
-mod pilots;
 mod plan;
 mod replays;
 mod row_centroids;
 mod trainer;
 
 pub use self::assigner::Assigner;
-pub use self::calibration::{Calibration, PilotSearches};
+pub use self::calibration::{Calibration, CalibrationSearches};
 pub use self::entries::Entries;
 pub use self::options::BuildOptions;
 pub use self::plan::{Parents, Round, TreePlan};

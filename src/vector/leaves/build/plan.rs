@@ -11,12 +11,12 @@ use crate::error::Result;
 use crate::ivf::build::space;
 use crate::kernel::{distance_squared, norm_squared};
 use crate::leaves::bytes::{Reader, put_space, put_words};
-use crate::leaves::stop::{CALIBRATED_MISS_RATES, Patience};
-use crate::leaves::tree::{Group, PilotChoices, RootFields, RootKind, StoredLeaf, Tree};
+use crate::leaves::stop::{CALIBRATED_MISS_RATES, StopThresholds};
+use crate::leaves::tree::{Group, RootFields, RootKind, StoredLeaf, Tree, Tuning};
 use crate::rabitq::Space;
 use crate::types::DistanceMetric;
 
-/// Minimum sample size, which the mean and the pilots need.
+/// Minimum sample size, which the mean and the calibration queries need.
 const MIN_SAMPLE_ROWS: usize = 4_096;
 /// The rows for each leaf that seed the centroids, and that suffice for a good mean.
 const SEEDING_ROWS: usize = 16;
@@ -24,11 +24,11 @@ const REFINING_ROWS: usize = 40;
 /// A centroid that is added to an index must win this share of the rows that it was trained for. Where the index has
 /// similar rows, its own centroids win most of them.
 const MIN_WON_SHARE: f32 = 0.25;
-/// The patience of an index grows with this power of its leaves as centroids are added. Measured on text embeddings that drift.
-const PATIENCE_EXPONENT: f32 = 0.75;
-/// Pilot queries: at most the sample divided by the first number, and the second.
-const PILOT_SAMPLE_DIVISOR: usize = 8;
-const MAX_PILOTS: usize = 1_024;
+/// The stop threshold of an index grows with this power of its leaves as centroids are added. Measured on text embeddings that drift.
+const STOP_THRESHOLD_EXPONENT: f32 = 0.75;
+/// Calibration queries: at most the sample divided by the first number, and the second.
+const CALIBRATION_SAMPLE_DIVISOR: usize = 8;
+const MAX_CALIBRATION_QUERIES: usize = 1_024;
 /// Sampled rows for each parent: the fewest, and as many as are useful.
 const ROWS_PER_PARENT: RangeInclusive<usize> = 16..=96;
 /// The fewest parents of a partition, so that all get about as many rows.
@@ -73,9 +73,9 @@ pub struct TreePlan {
     /// The centroids of the tree that the rows are appended to, fillers aside; 0 without one.
     pub(super) n_base_leaves: u32,
     /// Taken from the base, or else unknown until the plan is calibrated.
-    pub(super) tuning: PilotChoices,
-    /// The rows that serve as pilot queries: the number and the vector of each, by number.
-    pub(super) pilots: Vec<(u32, Vec<f32>)>,
+    pub(super) tuning: Tuning,
+    /// The rows that serve as calibration queries: the number and the vector of each, by number.
+    pub(super) calibration_queries: Vec<(u32, Vec<f32>)>,
 }
 
 impl TreePlan {
@@ -102,18 +102,19 @@ impl TreePlan {
         let (dims, seed) = (options.dims, options.seed);
         let vector = |index: u32| &vectors[index as usize * dims..][..dims];
         let read_row = |index: u32, out: &mut [f32]| out.copy_from_slice(vector(index));
-        let (space, n_pilots) = match base {
+        let (space, n_queries) = match base {
             Some(base) => (base.space.clone(), 0),
             None => (
                 space(options.metric, dims, rows.len() as u32, seed, read_row),
-                MAX_PILOTS.min(rows.len().div_ceil(PILOT_SAMPLE_DIVISOR)),
+                MAX_CALIBRATION_QUERIES.min(rows.len().div_ceil(CALIBRATION_SAMPLE_DIVISOR)),
             ),
         };
-        let pilots = SplitMix64::new(seed).stratified_sample(n_pilots, rows.len());
-        let pilots = pilots
+        let calibration_queries = SplitMix64::new(seed).stratified_sample(n_queries, rows.len());
+        let calibration_queries = calibration_queries
             .into_iter()
             .map(|index| (rows[index as usize], vector(index).to_vec()));
-        let (pilots, mut placed) = (pilots.collect(), space.place_all(&vectors));
+        let (calibration_queries, mut placed) =
+            (calibration_queries.collect(), space.place_all(&vectors));
         drop(vectors);
         let max_norm_squared = outliers::remove(&mut placed, space.padded_dims());
         let plan = Self {
@@ -125,7 +126,7 @@ impl TreePlan {
             n_leaves: options.leaves(base) as u32,
             n_base_leaves: base.map_or(0, |base| base.n_ranked().max(1) as u32),
             tuning: base.map(|base| base.tuning).unwrap_or_default(),
-            pilots,
+            calibration_queries,
         };
         let parents = plan.train_parents(&placed, n_partitions);
         (plan, parents)
@@ -142,7 +143,7 @@ impl TreePlan {
             n_leaves: 1,
             n_base_leaves: base.n_ranked().max(1) as u32,
             tuning: base.tuning,
-            pilots: Vec::new(),
+            calibration_queries: Vec::new(),
         }
     }
 
@@ -192,7 +193,7 @@ impl TreePlan {
         }
     }
 
-    /// Whether a row takes part in a round. A pilot that had drawn a centroid towards itself would be an easier query than real ones.
+    /// Whether a row takes part in a round. A calibration query that had drawn a centroid towards itself would be an easier query than real ones.
     pub(super) fn takes(&self, round: Round, row: u32) -> bool {
         let is_drawn = || {
             SplitMix64::new(u64::from(row) << 2 | round as u64).next_below(self.stride(round)) == 0
@@ -200,8 +201,8 @@ impl TreePlan {
         round == Round::Fill
             || (is_drawn()
                 && self
-                    .pilots
-                    .binary_search_by_key(&row, |pilot| pilot.0)
+                    .calibration_queries
+                    .binary_search_by_key(&row, |query| query.0)
                     .is_err())
     }
 
@@ -251,16 +252,16 @@ impl TreePlan {
     ) -> Result<Vec<u8>> {
         let mut fields = self.root_fields(n_rows, outliers);
         let tree = self.open_centroids(kind, parts)?;
-        // Pilots would need all vectors of the base.
+        // Calibration queries would need all vectors of the base.
         if self.has_base() {
             let growth =
-                (tree.n_ranked() as f32 / self.n_base_leaves as f32).powf(PATIENCE_EXPONENT);
+                (tree.n_ranked() as f32 / self.n_base_leaves as f32).powf(STOP_THRESHOLD_EXPONENT);
             fields
                 .tuning
-                .patience
+                .stop_threshold
                 .0
                 .iter_mut()
-                .for_each(|patience| *patience *= growth);
+                .for_each(|stop_threshold| *stop_threshold *= growth);
         }
         Ok(fields.encode(parts))
     }
@@ -278,9 +279,9 @@ impl TreePlan {
             ],
         );
         put_words(&mut bytes, [self.n_rows, self.n_leaves, self.n_base_leaves]);
-        put_words(&mut bytes, self.tuning.patience.0.map(f32::to_bits));
+        put_words(&mut bytes, self.tuning.stop_threshold.0.map(f32::to_bits));
         put_words(&mut bytes, [self.tuning.max_spill_cost.into()]);
-        for (row, vector) in &self.pilots {
+        for (row, vector) in &self.calibration_queries {
             put_words(&mut bytes, [*row]);
             put_words(&mut bytes, vector.iter().map(|x| x.to_bits()));
         }
@@ -298,14 +299,17 @@ impl TreePlan {
             n_rows: reader.read_u32()?,
             n_leaves: reader.read_u32()?.max(1),
             n_base_leaves: reader.read_u32()?,
-            tuning: PilotChoices {
-                patience: Patience(reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0]),
+            tuning: Tuning {
+                stop_threshold: StopThresholds(
+                    reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0],
+                ),
                 max_spill_cost: reader.read_u32()? as u16,
             },
-            pilots: Vec::new(),
+            calibration_queries: Vec::new(),
         };
         while !reader.0.is_empty() {
-            plan.pilots.push((reader.read_u32()?, reader.floats(dims)?));
+            plan.calibration_queries
+                .push((reader.read_u32()?, reader.floats(dims)?));
         }
         Ok(plan)
     }

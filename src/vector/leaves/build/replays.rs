@@ -1,7 +1,7 @@
-//! The stop rule is replayed for each pilot, from the ranks of the leaves that hold its neighbours.
+//! The stop rule is replayed for each calibration query, from the ranks of the leaves that hold its neighbours.
 
 use crate::ivf::DEFAULT_MISS_RATE;
-use crate::leaves::stop::{self, CALIBRATED_K, CALIBRATED_MISS_RATES, Patience};
+use crate::leaves::stop::{self, CALIBRATED_K, CALIBRATED_MISS_RATES, StopThresholds};
 
 /// The numbers of spills per row that are tried.
 pub(super) const SPILLS_PER_ROW: [usize; 3] = [0, 1, 2];
@@ -10,20 +10,20 @@ const LEAF_COST: f32 = 0.5;
 const SEARCH_COST: f32 = 30.0;
 /// More spills are worth their bytes if a search then costs at most this share.
 const MAX_COST_SHARE: f32 = 0.9;
-/// The least patience. It keeps a search from stopping before it has seen any but the nearest few leaves.
-const MIN_PATIENCE: f32 = 2.0;
-/// The ratio between the patiences that are tried.
-const PATIENCE_STEP: f32 = 1.05;
+/// The least stop threshold. It keeps a search from stopping before it has seen any but the nearest few leaves.
+const MIN_STOP_THRESHOLD: f32 = 2.0;
+/// The ratio between the stop thresholds that are tried.
+const STOP_THRESHOLD_STEP: f32 = 1.05;
 
-/// Picks the choice of spills that makes searches cheapest, with its patience. Choices come the fewest first, each with its replays and
+/// Picks the choice of spills that makes searches cheapest, with its stop threshold. Choices come the fewest first, each with its replays and
 /// the mean number of blocks of a leaf.
-pub(super) fn cheapest<T>(choices: impl Iterator<Item = (Replays, f32, T)>) -> (T, Patience) {
+pub(super) fn cheapest<T>(choices: impl Iterator<Item = (Replays, f32, T)>) -> (T, StopThresholds) {
     let priced = choices.map(|(replays, blocks_per_leaf, choice)| {
-        let patience = replays.patience();
-        let probes = replays.mean_probes(patience.for_miss_rate(DEFAULT_MISS_RATE));
+        let stop_threshold = replays.stop_threshold();
+        let probes = replays.mean_probes(stop_threshold.for_miss_rate(DEFAULT_MISS_RATE));
         (
             SEARCH_COST + probes * (LEAF_COST + blocks_per_leaf),
-            (choice, patience),
+            (choice, stop_threshold),
         )
     });
     let cheaper = |best: (f32, _), next: (f32, _)| {
@@ -36,27 +36,27 @@ pub(super) fn cheapest<T>(choices: impl Iterator<Item = (Replays, f32, T)>) -> (
     priced.reduce(cheaper).expect("a choice").1
 }
 
-/// The state of a pilot's search after a round.
+/// The state of a calibration query's search after a round.
 #[derive(Debug, Clone, Copy)]
 struct Round {
     n_probed: usize,
-    /// The largest patience that stops here.
-    max_patience: f32,
+    /// The largest stop threshold that stops here.
+    max_stop_threshold: f32,
     /// The number of the ten nearest rows that are not yet found.
     n_missed: usize,
 }
 
-/// The searches of all pilots, each to the last leaf.
+/// The searches of all calibration queries, each to the last leaf.
 #[derive(Debug)]
 pub(super) struct Replays {
     searches: Vec<Vec<Round>>,
-    /// The number of neighbours of all pilots that count for recall.
+    /// The number of neighbours of all calibration queries that count for recall.
     n_neighbours: usize,
     n_leaves: usize,
 }
 
 impl Replays {
-    /// Replays searches. `ranks` has for each pilot, for each of its neighbours from the nearest on, the rank of the first leaf
+    /// Replays searches. `ranks` has for each calibration query, for each of its neighbours from the nearest on, the rank of the first leaf
     /// that holds it.
     pub(super) fn new(ranks: &[Vec<u32>], n_leaves: usize) -> Self {
         let replay = |ranks: &Vec<u32>| {
@@ -74,7 +74,7 @@ impl Replays {
                 let late_share = stop::late_share(&witnesses, n_probed);
                 Round {
                     n_probed,
-                    max_patience: stop::max_patience(n_probed, late_share, late_share),
+                    max_stop_threshold: stop::max_stop_threshold(n_probed, late_share, late_share),
                     n_missed: ranks
                         .iter()
                         .take(CALIBRATED_K)
@@ -94,34 +94,40 @@ impl Replays {
         }
     }
 
-    /// Finds the least patience for each calibrated miss rate.
-    fn patience(&self) -> Patience {
-        let mut patience = MIN_PATIENCE;
-        Patience(std::array::from_fn::<_, CALIBRATED_MISS_RATES, _>(
+    /// Finds the least stop threshold for each calibrated miss rate.
+    fn stop_threshold(&self) -> StopThresholds {
+        let mut stop_threshold = MIN_STOP_THRESHOLD;
+        StopThresholds(std::array::from_fn::<_, CALIBRATED_MISS_RATES, _>(
             |halving| {
                 let max_missed = self.n_neighbours >> (halving + 1);
-                let n_missed = |patience| {
-                    self.last_rounds(patience)
+                let n_missed = |stop_threshold| {
+                    self.last_rounds(stop_threshold)
                         .map(|round| round.n_missed)
                         .sum::<usize>()
                 };
-                while patience < self.n_leaves as f32 && n_missed(patience) > max_missed {
-                    patience *= PATIENCE_STEP;
+                while stop_threshold < self.n_leaves as f32 && n_missed(stop_threshold) > max_missed
+                {
+                    stop_threshold *= STOP_THRESHOLD_STEP;
                 }
-                patience
+                stop_threshold
             },
         ))
     }
 
-    /// The mean number of leaves that pilots probe.
-    fn mean_probes(&self, patience: f32) -> f32 {
-        let probes: usize = self.last_rounds(patience).map(|round| round.n_probed).sum();
+    /// The mean number of leaves that calibration queries probe.
+    fn mean_probes(&self, stop_threshold: f32) -> f32 {
+        let probes: usize = self
+            .last_rounds(stop_threshold)
+            .map(|round| round.n_probed)
+            .sum();
         probes as f32 / self.searches.len() as f32
     }
 
-    fn last_rounds(&self, patience: f32) -> impl Iterator<Item = &Round> {
+    fn last_rounds(&self, stop_threshold: f32) -> impl Iterator<Item = &Round> {
         self.searches.iter().filter_map(move |rounds| {
-            let stop_round = rounds.iter().find(|round| patience <= round.max_patience);
+            let stop_round = rounds
+                .iter()
+                .find(|round| stop_threshold <= round.max_stop_threshold);
             stop_round.or(rounds.last())
         })
     }

@@ -131,16 +131,17 @@ impl JointSearch {
         let round_end = |((scan, ranks), late_share): ((&mut IndexScan, &Vec<u32>), f32)| {
             let n_probed = scan.n_scanned;
             let own_share = stop::share(ranks.len() as u32, n_witnesses);
-            let patience = scan.patience * stop::share_factor(own_share, n_indexes);
+            let stop_threshold = scan.stop_threshold * stop::share_factor(own_share, n_indexes);
             let factor = factor.max(stop::far_factor(
                 shortlist.threshold(),
                 scan.nearby_spread(),
             ));
-            let max_patience = stop::max_patience(n_probed, late_share, joint_late_share);
-            if patience * factor > max_patience {
+            let max_stop_threshold =
+                stop::max_stop_threshold(n_probed, late_share, joint_late_share);
+            if stop_threshold * factor > max_stop_threshold {
                 // The rows of other indexes may displace the late ones of this one.
                 return match n_indexes {
-                    1 => stop::earliest_stop(ranks, n_probed, patience * factor),
+                    1 => stop::earliest_stop(ranks, n_probed, stop_threshold * factor),
                     _ => stop::next_round_end(n_probed),
                 };
             }
@@ -154,7 +155,7 @@ impl JointSearch {
             let neighbours = shortlist.k() as f32 * n_near / n_witnesses.max(1) as f32;
             let goes_on = scan.rank_thoroughly() == n_probed
                 || rejected.are_still_found()
-                || patience * stop::neighbour_factor(neighbours) > max_patience;
+                || stop_threshold * stop::neighbour_factor(neighbours) > max_stop_threshold;
             if goes_on {
                 stop::next_round_end(n_probed)
             } else {
@@ -176,7 +177,7 @@ impl JointSearch {
             false => stop::neighbour_factor(neighbours as f32),
         };
         let ranks = shortlist.witness_ranks(self.scans.len());
-        stop::least_probes(&ranks[index], scan.n_scanned, scan.patience * factor)
+        stop::least_probes(&ranks[index], scan.n_scanned, scan.stop_threshold * factor)
     }
 
     /// The next `count` leaves that the search would probe in an index, beginning with those of the current round. There are

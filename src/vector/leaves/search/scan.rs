@@ -23,7 +23,7 @@ pub(super) struct IndexScan {
     /// The position among the indexes of the search.
     index: u32,
     query: CodeQuery,
-    pub(super) patience: f32,
+    pub(super) stop_threshold: f32,
     probes: Probes,
     /// The number of probes that are scanned, and that will be after this round.
     pub(super) n_scanned: usize,
@@ -42,7 +42,7 @@ impl IndexScan {
         let query = CodeQuery::new(&tree.space, vector).with_deviations(deviations);
         Self {
             index,
-            patience: tree.tuning.patience.for_miss_rate(miss_rate),
+            stop_threshold: tree.tuning.stop_threshold.for_miss_rate(miss_rate),
             probes: Probes::new(tree, &query),
             query,
             n_scanned: 0,

@@ -7,7 +7,7 @@ use crate::kernel::distance_squared;
 use crate::kernel::tests::Numbers;
 use crate::leaves::centroids::Centroids;
 use crate::leaves::probes::Probes;
-use crate::leaves::tree::{PilotChoices, RootFields};
+use crate::leaves::tree::{RootFields, Tuning};
 use crate::leaves::{Group, Page, RootKind, StoredLeaf, Tree, encode_partition};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space};
 use crate::types::DistanceMetric::EuclideanSquared;
@@ -50,7 +50,7 @@ fn search_loads_only_near_branches_and_ranks_as_with_a_root_that_lists_all_group
         space: Space::new(EuclideanSquared, DIMS, 1, &[0.0; DIMS]),
         rows: 1,
         query_norm: 0.0,
-        tuning: PilotChoices::default(),
+        tuning: Tuning::default(),
         outliers: StoredLeaf::default(),
     };
     let open = |kind: RootKind| {

@@ -20,11 +20,11 @@ impl Tree {
     /// Estimates the leaves that a search probes to pass `neighbours` rows: those that it returns, and the nearer ones that its
     /// filter rejects.
     pub fn typical_probes(&self, neighbours: f64, miss_rate: f64) -> usize {
-        let patience = self
+        let stop_threshold = self
             .tuning
-            .patience
+            .stop_threshold
             .for_miss_rate(miss_rate.max(f64::EPSILON));
-        let probes = stop::typical_probes(patience, neighbours as f32);
+        let probes = stop::typical_probes(stop_threshold, neighbours as f32);
         (probes.ceil() as usize).clamp(1, self.probed_leaves_max())
     }
 

@@ -22,7 +22,7 @@ use self::partition::head_bytes;
 use self::root::ListedBranch;
 use super::block::block_bytes;
 use super::centroids::Centroids;
-use super::stop::Patience;
+use super::stop::StopThresholds;
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space};
 use crate::types::DistanceMetric;
 
@@ -35,10 +35,10 @@ pub use self::root::RootKind;
 /// The bias of a leaf, in mean squared distances of its rows: at equal distance, a wide leaf holds fewer near rows.
 pub(super) const SPREAD_BIAS: f32 = 0.6;
 
-/// The choices that the pilot queries of a build have made.
+/// The choices that the calibration queries of a build have made.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(super) struct PilotChoices {
-    pub(super) patience: Patience,
+pub(super) struct Tuning {
+    pub(super) stop_threshold: StopThresholds,
     /// The cost from which an offered spill is refused.
     pub(super) max_spill_cost: u16,
 }
@@ -52,7 +52,7 @@ pub struct Tree {
     pub(super) rows: u32,
     /// Under dot product, the norm that queries are scaled to; otherwise 0.
     pub(super) query_norm: f32,
-    pub(super) tuning: PilotChoices,
+    pub(super) tuning: Tuning,
     /// An 8-bit code of the mean of each branch, around zero.
     mean_codes: Vec<u8>,
     branches: Vec<PagedBranch>,

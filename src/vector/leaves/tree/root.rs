@@ -3,11 +3,11 @@
 use super::branch::{Branch, BranchTotals};
 use super::group::StoredLeaf;
 use super::partition::{head_bytes, read_group_count, read_head};
-use super::{PilotChoices, Tree};
+use super::{Tree, Tuning};
 use crate::error::Result;
 use crate::leaves::block::block_bytes;
 use crate::leaves::bytes::{Reader, corrupted, put_space, put_words};
-use crate::leaves::stop::{CALIBRATED_MISS_RATES, Patience};
+use crate::leaves::stop::{CALIBRATED_MISS_RATES, StopThresholds};
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space};
 use crate::types::DistanceMetric;
 
@@ -56,7 +56,7 @@ pub(in crate::leaves) struct RootFields {
     pub(in crate::leaves) space: Space,
     pub(in crate::leaves) rows: u32,
     pub(in crate::leaves) query_norm: f32,
-    pub(in crate::leaves) tuning: PilotChoices,
+    pub(in crate::leaves) tuning: Tuning,
     pub(in crate::leaves) outliers: StoredLeaf,
 }
 
@@ -66,7 +66,7 @@ impl RootFields {
         let mut root = Vec::new();
         put_space(&mut root, &self.space);
         put_words(&mut root, [self.rows, self.query_norm.to_bits()]);
-        put_words(&mut root, self.tuning.patience.0.map(f32::to_bits));
+        put_words(&mut root, self.tuning.stop_threshold.0.map(f32::to_bits));
         let n_blocks = self.outliers.blocks(self.space.padded_dims());
         put_words(
             &mut root,
@@ -87,8 +87,10 @@ impl RootFields {
             space,
             rows: reader.read_u32()?,
             query_norm: reader.floats(1)?[0],
-            tuning: PilotChoices {
-                patience: Patience(reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0]),
+            tuning: Tuning {
+                stop_threshold: StopThresholds(
+                    reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0],
+                ),
                 max_spill_cost: reader.read_u32()? as u16,
             },
             outliers: StoredLeaf {

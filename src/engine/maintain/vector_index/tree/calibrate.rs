@@ -1,4 +1,4 @@
-//! The calibration of a new tree: the holder of the claim runs the searches of the pilots among the trained centroids.
+//! The calibration of a new tree: the holder of the claim runs the calibration queries among the trained centroids.
 
 use std::sync::Arc;
 
@@ -14,9 +14,10 @@ use crate::maintain::vector_index::members::check_claim;
 use crate::types::ObjectRef;
 use crate::vector::leaves::{Calibration, Page, PageLocation, RootKind, Tree, TreePlan};
 
-/// Returns the plan with the spills and the patience that suit the pilots, given the shares of the tasks and the file of each partition.
+/// Returns the plan with the spills and the stop threshold that suit the calibration queries, given the shares of the tasks and the
+/// file of each partition.
 ///
-/// Centroids that do not fit in memory are loaded page by page, and dropped between two pilots.
+/// Centroids that do not fit in memory are loaded page by page, and dropped between two calibration queries.
 #[boxed]
 pub(super) async fn calibrate(
     workspace: &Workspace<'_>,

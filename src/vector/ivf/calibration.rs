@@ -1,6 +1,6 @@
 //! Calibration of the number of clusters to probe.
 //!
-//! Sampled rows serve as *pilot* queries against the whole index. The ranks of the clusters that hold their nearest neighbours
+//! Sampled rows serve as calibration queries against the whole index. The ranks of the clusters that hold their nearest neighbours
 //! determine how many a search must probe: a handful for clumped data, most for noise.
 
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use crate::clustering::rng::SplitMix64;
 use crate::executor::RangeExecutor;
 use crate::rabitq::{CodeQuery, RowCodeBits, Space};
 
-/// Number of pilot queries.
-const PILOT_QUERIES: usize = 256;
+/// Number of calibration queries.
+const CALIBRATION_QUERIES: usize = 256;
 
 /// For each of [`NEIGHBOUR_COUNTS`]: the rank of the cluster that each neighbour was found in.
 type NeighbourRanks = [Vec<u32>; 2];
@@ -35,12 +35,13 @@ impl Reach {
         let (centroids, clusters) = (index.centroids.clone(), index.clusters.clone());
         let clusters = Clusters::new(space, bits, centroids, clusters, Self::default());
         let clusters = Arc::new(clusters);
-        let pilots = SplitMix64::new(seed).stratified_sample(PILOT_QUERIES, index.rows.len());
-        let query = |pilot| {
+        let calibration_queries =
+            SplitMix64::new(seed).stratified_sample(CALIBRATION_QUERIES, index.rows.len());
+        let query = |query_row| {
             let mut vector = vec![0.0; space.dims()];
-            read_row(pilot, &mut vector);
+            read_row(query_row, &mut vector);
             let vector = Clusters::query([&*clusters].into_iter(), &vector);
-            (pilot, CodeQuery::new(space, &vector))
+            (query_row, CodeQuery::new(space, &vector))
         };
         let rows: Vec<u8> = index
             .rows
@@ -63,23 +64,25 @@ impl Reach {
                 .map_or(0, |max_row| *max_row as usize + 1),
         );
         slots.fill(0, &rows);
-        let neighbour_ranks = executor.run(pilots.len(), |range| {
-            let pilots = pilots[range].iter().map(|pilot| query(*pilot));
-            Self::neighbour_ranks(&clusters, &slots, bytes, pilots)
+        let neighbour_ranks = executor.run(calibration_queries.len(), |range| {
+            let calibration_queries = calibration_queries[range]
+                .iter()
+                .map(|query_row| query(*query_row));
+            Self::neighbour_ranks(&clusters, &slots, bytes, calibration_queries)
         });
         Self::from_ranks(&neighbour_ranks)
     }
 
-    /// Finds the neighbours of each pilot by probing all clusters.
+    /// Finds the neighbours of each calibration query by probing all clusters.
     fn neighbour_ranks<'a>(
         clusters: &Arc<Clusters>,
         slots: &Slots,
         bytes: impl Fn(usize) -> ClusterBytes<'a>,
-        pilots: impl Iterator<Item = (u32, CodeQuery)>,
+        calibration_queries: impl Iterator<Item = (u32, CodeQuery)>,
     ) -> NeighbourRanks {
         let mut neighbour_ranks = NeighbourRanks::default();
         let mut cluster_ranks = vec![0; clusters.len()];
-        for (pilot, query) in pilots {
+        for (query_row, query) in calibration_queries {
             let query = Arc::new(query);
             let probes =
                 Ranking::new(clusters).nearest_remaining(&query, clusters, 0, clusters.len());
@@ -96,7 +99,7 @@ impl Reach {
             let with_bytes = |probe: ClusterProbe| (probe, bytes(probe.cluster as usize));
             search.scan_clusters(&Vec::from_iter(probes.into_iter().map(with_bytes)), None);
             let mut candidates = search.finish();
-            candidates.retain(|candidate| candidate.row != pilot);
+            candidates.retain(|candidate| candidate.row != query_row);
             for (ranks, neighbours) in neighbour_ranks.iter_mut().zip(NEIGHBOUR_COUNTS) {
                 let nearest = candidates.iter().take(neighbours);
                 let row_slots = nearest.filter_map(|candidate| slots.place(candidate.row));
