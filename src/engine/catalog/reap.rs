@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::format::path;
 use crate::format::record::{self, Genesis};
 use crate::format::retention::RetentionPeriod;
-use crate::lsm::erasure::{self, ErasureStep};
+use crate::lsm::erasure::ErasureStep;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::truncate::age_ms;
 use crate::lsm::{Entry, State};
