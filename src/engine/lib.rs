@@ -43,7 +43,6 @@ pub use elacsym_store::{config, models, runtime, store, telemetry};
 
 #[doc(inline)]
 pub use self::{
-    db::request::{QueryRequest, SearchBox},
     db::{
         Aggregation, Attribute, Backups, Document, Elacsym, Feed, Filter, Group, Groups, Hit,
         Literal, Namespace, Operation, Options, Page, Query, Write, aggregate, asc, at_snapshot,
@@ -59,7 +58,7 @@ pub use self::{
     error::{Code, Error, ErrorKind, Fact, Result},
     query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison},
     query::reply::{Change, Coverage, FacetCounts, FacetValues, QueryResponse, Total},
-    query::request::{AsOf, Consistency, OrderKey, Point, SearchField},
+    query::request::{AsOf, Consistency, OrderKey, Point, QueryRequest, SearchBox, SearchField},
     query::search::{Interpretation, synonyms::SynonymRule},
     types::embedding::{Backfill, Embedding, EmbeddingUpdate, EmbeddingUsage},
     types::encryption::EncryptionKey,
@@ -77,14 +76,15 @@ pub use self::{
 };
 
 /// The parts of a [`QueryRequest`], for what the builders do not cover.
+///
+/// These types gain fields and variants. Start from a builder or from `new`, and end a literal with `..`.
 pub mod request {
     #[doc(inline)]
     pub use crate::{
-        db::request::{Compute, Embed, Query, RankBy, Recall, SearchQuery, Subquery},
         query::plan::Plan,
         query::request::{
-            Aggregate, Curve, Facet, Fold, Fuse, FuseBy, GroupBy, Include, LimitPer, Paging,
-            ScoreExpr,
+            Aggregate, Compute, Curve, Embed, Facet, Fold, Fuse, FuseBy, GroupBy, Include,
+            LimitPer, Paging, Query, RankBy, Recall, ScoreExpr, SearchQuery, Subquery, VectorInput,
         },
         query::rerank::Rerank,
         text::{FragmentBy, HighlightOptions, OffsetUnit},

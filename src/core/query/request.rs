@@ -24,6 +24,7 @@ pub use vector::{Embed, VectorInput};
 /// The ranking of a query.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub enum RankBy {
     /// Nearest vectors by ascending distance: `kNN` if `exact`, otherwise `ANN`.
     Vector {
@@ -45,6 +46,7 @@ pub enum RankBy {
 /// A value computed for each result row.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub enum Compute {
     /// The distance of a vector attribute from a vector, by its metric.
     VectorDist {
@@ -534,6 +536,11 @@ impl QueryRequest {
             policy: None,
         }
     }
+
+    /// Adds the subqueries of another request. They run under the options of this one.
+    pub fn append(&mut self, other: Self) {
+        self.subqueries.extend(other.subqueries);
+    }
 }
 
 impl From<Query> for QueryRequest {
@@ -568,6 +575,7 @@ pub struct SearchQuery {
 
 /// The text of a search box, and the application's options for it.
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub struct SearchBox {
     /// The text as typed.
     pub text: String,

@@ -104,11 +104,7 @@ impl Aggregation {
     }
 
     /// Builds the request, like [`Query::into_request`](super::Query::into_request).
-    pub fn into_request(self) -> Result<super::request::QueryRequest> {
-        self.build().map(Into::into)
-    }
-
-    pub(super) fn build(self) -> Result<QueryRequest> {
+    pub fn into_request(self) -> Result<QueryRequest> {
         if self.groups.is_empty() && self.limit.is_some() {
             return Err(Error::invalid("`limit` of an aggregation needs `group_by`"));
         }

@@ -26,7 +26,7 @@ impl Namespace {
     ///
     /// Errors: `InvalidRequest` for another kind of query.
     pub fn follow(&self, query: Query) -> Result<Feed> {
-        let request = query.clone().build()?;
+        let request = query.clone().into_request()?;
         if request.feed().is_none() || request.as_of.is_some() {
             return Err(Error::invalid(
                 "`follow` needs a change feed: `scan` with `since`, without facets, `as_of` or a cursor",

@@ -24,7 +24,6 @@ mod page;
 mod query;
 mod read_options;
 mod reads;
-pub(crate) mod request;
 #[cfg(test)]
 mod tests;
 mod validate;

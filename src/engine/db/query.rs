@@ -42,13 +42,13 @@ pub fn bm25(attribute: &str, text: &str) -> Query {
 
 /// Ranks by relevance to text as typed into a search box, such as `"exact phrase" +rust -java price:<10`. No text is an error.
 pub fn search(text: &str) -> Query {
-    search_with(super::request::SearchBox::new(text))
+    search_with(SearchBox::new(text))
 }
 
 /// Like [`search`], with options such as the attributes to search and their weights.
-pub fn search_with(search_box: super::request::SearchBox) -> Query {
+pub fn search_with(search_box: SearchBox) -> Query {
     Query {
-        search: Some(search_box.into()),
+        search: Some(search_box),
         ..scan()
     }
 }
@@ -209,11 +209,7 @@ impl Query {
     /// Builds the request, for [`Namespace::execute`](super::Namespace::execute), `estimate` or `explain`.
     ///
     /// Errors: `InvalidRequest` for what is invalid under any schema.
-    pub fn into_request(self) -> Result<super::request::QueryRequest> {
-        self.build().map(Into::into)
-    }
-
-    pub(super) fn build(mut self) -> Result<QueryRequest> {
+    pub fn into_request(mut self) -> Result<QueryRequest> {
         let options = std::mem::take(&mut self.options);
         if options.since.is_some() && self.is_plain_scan() {
             self.limit.get_or_insert(DEFAULT_FEED_LIMIT);

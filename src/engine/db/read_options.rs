@@ -2,7 +2,6 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::request::SearchBox;
 use super::validate;
 use crate::engine::parse_datetime;
 use crate::error::{Error, Result};
@@ -100,7 +99,7 @@ fn fingerprint(request: &QueryRequest) -> u64 {
     let mut text = format!("{:?}", request.since);
     for subquery in &request.subqueries {
         let search = match subquery {
-            Subquery::Search(query) => query.search.clone().map(SearchBox::from),
+            Subquery::Search(query) => query.search.as_ref(),
             _ => None,
         };
         let order = match subquery.base() {

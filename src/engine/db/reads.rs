@@ -6,7 +6,6 @@ use super::handle::Namespace;
 use super::hit::Hit;
 use super::page::{Groups, Page};
 use super::query::Query;
-use super::request;
 use super::validate::check_request;
 use crate::engine::Estimate;
 use crate::error::{Error, Result};
@@ -25,7 +24,7 @@ impl Namespace {
     ///
     /// Errors: `Gone` if the state of `as_of`, `since` or the cursor is no longer retained.
     pub async fn page(&self, query: Query) -> Result<Page> {
-        let request = query.build()?;
+        let request = query.into_request()?;
         Ok(Page::new(&request, self.run(&request).await?))
     }
 
@@ -38,7 +37,7 @@ impl Namespace {
         attribute: &str,
         text: &str,
     ) -> Result<Vec<Hit>> {
-        let mut request = query.build()?;
+        let mut request = query.into_request()?;
         let fuse = request.fuse.take();
         let rerank = Rerank {
             model: model.to_owned(),
@@ -63,24 +62,28 @@ impl Namespace {
 
     /// Runs an aggregation. Errors: as [`page`](Self::page).
     pub async fn aggregate(&self, aggregation: Aggregation) -> Result<Groups> {
-        let request = aggregation.build()?;
+        let request = aggregation.into_request()?;
         Groups::new(&request, self.run(&request).await?)
     }
 
     /// Runs a request in the form that the engine takes, for several subqueries on one state, scores, highlights or measurements of recall.
     ///
     /// [`Query::into_request`] gives a request to start from, and [`request`](crate::request) has its parts.
-    pub async fn execute(&self, request: &request::QueryRequest) -> Result<QueryResponse> {
-        self.run(&checked(request)?).await
+    ///
+    /// Errors: also `InvalidRequest` if `other_namespaces`, `fused` or a query's `refinement` is set, which only a server takes.
+    pub async fn execute(&self, request: &QueryRequest) -> Result<QueryResponse> {
+        check_request(request)?;
+        self.run(request).await
     }
 
     /// Like [`execute`](Self::execute), but orders the rows of all subqueries by a model, as one result.
     pub async fn execute_reranked(
         &self,
-        request: &request::QueryRequest,
+        request: &QueryRequest,
         rerank: &Rerank,
     ) -> Result<QueryResponse> {
-        self.run_reranked(&checked(request)?, rerank).await
+        check_request(request)?;
+        self.run_reranked(request, rerank).await
     }
 
     async fn run_reranked(&self, request: &QueryRequest, rerank: &Rerank) -> Result<QueryResponse> {
@@ -92,17 +95,18 @@ impl Namespace {
     }
 
     /// Predicts the cost of a request without running it, from the state that this process last read.
-    pub async fn estimate(&self, request: &request::QueryRequest) -> Result<Estimate> {
-        let request = checked(request)?;
+    pub async fn estimate(&self, request: &QueryRequest) -> Result<Estimate> {
+        check_request(request)?;
         let (engine, name) = self.target()?;
-        engine.estimate(&name, &request).await
+        engine.estimate(&name, request).await
     }
 
     /// Describes the plan of a request, for people to read.
-    pub async fn explain(&self, request: &request::QueryRequest) -> Result<String> {
+    pub async fn explain(&self, request: &QueryRequest) -> Result<String> {
+        check_request(request)?;
         let request = QueryRequest {
             explain: true,
-            ..checked(request)?
+            ..request.clone()
         };
         match self.run(&request).await?.found.pop() {
             Some(SubqueryResult::Plan(plan)) => Ok(plan),
@@ -114,10 +118,4 @@ impl Namespace {
         let (engine, name) = self.target()?;
         engine.query(&name, request).await
     }
-}
-
-/// Converts and validates a request that a program has built by hand.
-fn checked(request: &request::QueryRequest) -> Result<QueryRequest> {
-    let request = request.to_inner();
-    check_request(&request).map(|()| request)
 }

@@ -7,7 +7,8 @@ use std::ops::RangeInclusive;
 use super::filter::check_size;
 use crate::error::{Error, Result};
 use crate::query::request::{
-    Aggregate, Compute, Fold, Point, QueryRequest, RankBy, ScoreExpr, SearchQuery, Subquery,
+    Aggregate, Compute, Fold, FusedRanking, Point, QueryRequest, RankBy, ScoreExpr, SearchQuery,
+    Subquery,
 };
 use crate::types::filter::Filter;
 use crate::types::id::validate_name;
@@ -20,26 +21,32 @@ const FRAGMENT_LIMIT_RANGE: RangeInclusive<usize> = 1..=limits::FRAGMENTS_MAX;
 /// Checks a request that no builder has made.
 pub(super) fn check_request(request: &QueryRequest) -> Result<()> {
     check_options(request)?;
+    // Only the server checks the limits of these options, and admits a request to other namespaces.
+    check_unset("other_namespaces", request.other_namespaces.is_empty())?;
+    check_unset("fused", request.fused == FusedRanking::default())?;
     for subquery in &request.subqueries {
         subquery.filter().map_or(Ok(()), check_filter)?;
         let Subquery::Rows(query) = subquery.base() else {
             continue;
         };
-        if let RankBy::Score(score) = &query.rank_by {
-            check_score(score)?;
-        }
+        check_unset("refinement", query.refinement.is_none())?;
+        subquery.scores().into_iter().try_for_each(check_score)?;
         for (_, compute) in &query.compute {
-            match compute {
-                Compute::Score(score) => check_score(score)?,
-                Compute::Highlight { form, rank_by, .. } => {
-                    check_range("fragments of a highlight", FRAGMENT_LIMIT_RANGE, form.limit)?;
-                    rank_by.as_ref().map_or(Ok(()), check_score)?;
-                }
-                Compute::VectorDist { .. } => {}
+            if let Compute::Highlight { form, .. } = compute {
+                check_range("fragments of a highlight", FRAGMENT_LIMIT_RANGE, form.limit)?;
             }
         }
     }
     Ok(())
+}
+
+fn check_unset(option: &str, is_unset: bool) -> Result<()> {
+    if is_unset {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "`{option}`: expected its default, since only a server takes this option"
+    )))
 }
 
 /// Checks all of a request but its filters and scores, which the builders keep valid.

@@ -282,7 +282,7 @@ fn parse_score_fusion(
         Subquery::Rows(query) => match query.rank_by {
             RankBy::Vector { .. } | RankBy::Score(_) => true,
             RankBy::Id => matches!(subquery, Subquery::Search(query) if query.search.is_some()),
-            RankBy::Order(_) => false,
+            _ => false,
         },
         _ => false,
     };

@@ -166,10 +166,9 @@ fn parse_embed(path: &str, operands: &[Value]) -> Result<VectorInput> {
             ));
         }
     };
-    Ok(VectorInput::Text(Embed {
-        text: text.as_str().into(),
-        model: model.map(Into::into),
-    }))
+    let mut embed = Embed::new(text.as_str());
+    embed.model = model.map(Into::into);
+    Ok(embed.into())
 }
 
 /// Parses a query vector found at `path`: numbers, base64, a list of vectors, a text to embed, or ids.

@@ -105,26 +105,24 @@ impl FromJson<'_> for SearchExpr {
             .flatten()
             .map(|field| parse_field(&format!("{path}.fields"), field));
         let text = required(options.query, path, "query")?;
-        let defaults = match options.syntax.unwrap_or(true) {
-            true => SearchBox::new(text),
-            false => SearchBox::plain(text),
+        let mut search_box = if options.syntax.unwrap_or(true) {
+            SearchBox::new(text)
+        } else {
+            SearchBox::plain(text)
         };
         let weight = match options.semantic {
             None | Some(BoolOr::Bool(false)) => None,
             Some(BoolOr::Bool(true)) => Some(semantic::DEFAULT_WEIGHT),
             Some(BoolOr::Value(SemanticWeight(weight))) => Some(weight),
         };
-        let search_box = SearchBox {
-            fields: fields.collect::<Result<_>>()?,
-            requires_all: options.operator == Some(Operator::And),
-            last_as_prefix: options.last_as_prefix.unwrap_or(false),
-            // A word that no document has is what a search by meaning is for.
-            corrects_typos: options
-                .typos
-                .unwrap_or(weight.is_none_or(|weight| weight == 0.0)),
-            semantic: weight,
-            ..defaults
-        };
+        search_box.fields = fields.collect::<Result<_>>()?;
+        search_box.requires_all = options.operator == Some(Operator::And);
+        search_box.last_as_prefix = options.last_as_prefix.unwrap_or(false);
+        // A word that no document has is what a search by meaning is for.
+        search_box.corrects_typos = options
+            .typos
+            .unwrap_or(weight.is_none_or(|weight| weight == 0.0));
+        search_box.semantic = weight;
         Ok(Self(search_box))
     }
 }

@@ -229,7 +229,7 @@ impl<'a> SingleQuery<'a> {
             has_scores: match rank_by {
                 RankBy::Score(_) => true,
                 RankBy::Id => self.search.is_given(),
-                RankBy::Vector { .. } | RankBy::Order(_) => false,
+                _ => false,
             },
         }
     }

@@ -9,6 +9,7 @@ use crate::types::document::RawValue;
 
 /// A query vector, or what stands for one. The engine resolves each to its values before it runs the query.
 #[derive(Debug, Clone, PartialEq, Hash)]
+#[non_exhaustive]
 pub enum VectorInput {
     /// `Numbers`, a `String` holding base64 of little-endian f32, or a list of these.
     Values(RawValue),
@@ -20,6 +21,7 @@ pub enum VectorInput {
 
 /// A text in place of a query vector.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub struct Embed {
     /// The text.
     pub text: Arc<str>,

@@ -106,9 +106,7 @@ async fn as_of_reads_a_seq_a_snapshot_or_a_time() -> Result<()> {
 async fn query_request_can_be_executed_estimated_and_explained() -> Result<()> {
     let books = books(&open("memory://").await?).await?;
     let mut request = bm25("title", "sea").into_request()?;
-    request
-        .asks
-        .extend(aggregate().count("n").into_request()?.asks);
+    request.append(aggregate().count("n").into_request()?);
     let mut response = books.execute(&request).await?;
     assert_eq!(response.found[1].count(), 4);
     assert_eq!(response.found.remove(0).into_rows().len(), 2);
@@ -122,13 +120,11 @@ async fn query_request_can_be_executed_estimated_and_explained() -> Result<()> {
 #[tokio::test]
 async fn invalid_query_options_are_rejected() -> Result<()> {
     let books = books(&open("memory://").await?).await?;
-    let unweighted = SearchBox {
-        fields: vec![SearchField {
-            attribute: "title".to_owned(),
-            weight: f64::NAN,
-        }],
-        ..SearchBox::new("sea")
-    };
+    let mut unweighted = SearchBox::new("sea");
+    unweighted.fields.push(SearchField {
+        attribute: "title".to_owned(),
+        weight: f64::NAN,
+    });
     for (query, expected) in [
         (scan().since(WalSeq(0)).limit(usize::MAX), "`limit`"),
         (scan().as_of(at_snapshot("../x")), "invalid snapshot name"),
@@ -199,15 +195,26 @@ async fn hand_built_query_request_over_the_server_limits_is_rejected() -> Result
         ..unranked()
     };
     let wide_score = ScoreExpr::Sum(vec![year(); limits::RANK_CLAUSES_MAX]);
-    for (query, expected) in [
+    let refined = request::Query {
+        refinement: Some(Box::default()),
+        ..unranked()
+    };
+    let mut fused = QueryRequest::from(unranked());
+    fused.fused.is_semantic = true;
+    let mut joined = QueryRequest::from(unranked());
+    joined.other_namespaces = vec![crate::types::NamespaceName::parse("other")?];
+    let queries = [
         (ranked(deep_score), "levels of a score"),
         (ranked(wide_score), "clauses of a score"),
         (ranked(flat), "`midpoint`"),
         (computing, "non-negative"),
         (filtered(deep_filter), "levels of a filter"),
         (filtered(fuzzy), "fuzzy"),
-    ] {
-        let request = QueryRequest::from(query);
+        (refined, "`refinement`"),
+    ];
+    let requests = queries.map(|(query, expected)| (QueryRequest::from(query), expected));
+    let server_requests = [(fused, "`fused`"), (joined, "`other_namespaces`")];
+    for (request, expected) in requests.into_iter().chain(server_requests) {
         assert_invalid(books.execute(&request).await, expected);
         assert_invalid(books.estimate(&request).await, expected);
         assert_invalid(books.explain(&request).await, expected);
