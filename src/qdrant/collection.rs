@@ -189,7 +189,7 @@ impl Collection {
         };
         let mut response = match &self.view {
             Some(view) => self.tenant.query_at(view, &mut request).await?,
-            None => self.tenant.query_in_place(&mut request).await?,
+            None => self.tenant.query(&mut request).await?,
         };
         response
             .found

@@ -45,12 +45,7 @@ struct Follower {
 impl Tenant {
     /// Follows the changes to the results of a request. `resume_at` replaces its `since`. Needs [`Action::Read`] for as long as
     /// the feed is open. Errors: those of the first page.
-    pub fn follow(
-        &self,
-        request: impl Into<QueryRequest>,
-        resume_at: Option<AsOf>,
-    ) -> Call<'_, Feed> {
-        let mut request = request.into();
+    pub fn follow(&self, mut request: QueryRequest, resume_at: Option<AsOf>) -> Call<'_, Feed> {
         self.perform(Action::Read, async move {
             if let Some(successor) = self.await_position(&request).await? {
                 return successor.follow(request, resume_at).await;

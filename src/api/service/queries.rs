@@ -38,29 +38,18 @@ pub(super) struct QueryPermits {
 }
 
 impl Tenant {
-    /// Runs a request, as the library builds it or as a protocol parses it. Needs [`Action::Read`].
-    pub fn query<'a>(
-        &'a self,
-        request: &'a mut (impl Clone + Into<QueryRequest>),
-    ) -> Call<'a, QueryResponse> {
-        let mut request = request.clone().into();
-        self.perform(Action::Read, async move {
-            self.query_in_place(&mut request).await
-        })
-    }
-
-    /// Like [`Self::query`], without a copy of the request, which it may change.
-    pub fn query_in_place<'a>(&'a self, request: &'a mut QueryRequest) -> Call<'a, QueryResponse> {
+    /// Runs a request, on which it sets the caller's policy and resolves aliases. Needs [`Action::Read`].
+    pub fn query<'a>(&'a self, request: &'a mut QueryRequest) -> Call<'a, QueryResponse> {
         self.perform(Action::Read, async move {
             if let Some(successor) = self.await_position(request).await? {
-                return successor.query_in_place(request).await;
+                return successor.query(request).await;
             }
             let _permit = self.begin_query(request).await?;
             self.run(request).await
         })
     }
 
-    /// Like [`Self::query_in_place`], on a state of this namespace that is held. The query vectors must be values.
+    /// Like [`Self::query`], on a state of this namespace that is held. The query vectors must be values.
     ///
     /// Errors: also `Gone` if a file of the state has been collected, after which the caller must begin again on a newer one.
     pub fn query_at<'a>(
@@ -82,7 +71,7 @@ impl Tenant {
     /// [`Action::Inspect`].
     pub fn run_query<'a>(&'a self, body: &'a mut QueryBody) -> Call<'a, QueryResponse> {
         if !body.disable_cache && body.rerank.is_none() {
-            return self.query_in_place(&mut body.request);
+            return self.query(&mut body.request);
         }
         self.perform(Action::Read, async move {
             if let Some(successor) = self.await_position(&body.request).await? {
@@ -105,9 +94,7 @@ impl Tenant {
     /// Returns a document, and the objects among its attributes. Needs [`Action::Read`]. Errors: `NotFound`.
     pub fn document(&self, id: RawValue) -> Call<'_, (Row, Containers)> {
         self.perform(Action::Read, async move {
-            let mut response = self
-                .query_in_place(&mut Query::document(id.clone()).into())
-                .await?;
+            let mut response = self.query(&mut Query::document(id.clone()).into()).await?;
             let row = response
                 .found
                 .pop()
@@ -120,11 +107,10 @@ impl Tenant {
     }
 
     /// Describes the plan of a request. Needs [`Action::Read`].
-    pub fn explain(&self, request: impl Into<QueryRequest>) -> Call<'_, String> {
-        let mut request = request.into();
+    pub fn explain(&self, mut request: QueryRequest) -> Call<'_, String> {
         self.perform(Action::Read, async move {
             request.explain = true;
-            match self.query_in_place(&mut request).await?.found.pop() {
+            match self.query(&mut request).await?.found.pop() {
                 Some(SubqueryResult::Plan(plan)) => Ok(plan),
                 _ => Err(Error::internal("an explain query returned no plan")),
             }
@@ -132,8 +118,8 @@ impl Tenant {
     }
 
     /// Predicts the cost of a request. Needs [`Action::Inspect`].
-    pub fn estimate(&self, request: &(impl Clone + Into<QueryRequest>)) -> Call<'_, Estimate> {
-        let mut request = request.clone().into();
+    pub fn estimate(&self, request: &QueryRequest) -> Call<'_, Estimate> {
+        let mut request = request.clone();
         self.perform(Action::Inspect, async move {
             self.enter_others(&mut request, Action::Inspect).await?;
             self.engine().estimate(self.name(), &request).await
@@ -148,7 +134,7 @@ impl Tenant {
                 let meter = Meter::new(budget, 0, EXPORT_QUERY_BYTES_MAX);
                 export::page_query(cursor, self.quotas().max_results_per_query, &meter)?
             };
-            let response = self.query_in_place(&mut body.request).await?;
+            let response = self.query(&mut body.request).await?;
             let (result_bytes, format) = (response.memory_bytes(), body.format);
             let to_columns = move || Export::new(&response, format);
             self.caller().encode_result(result_bytes, to_columns).await

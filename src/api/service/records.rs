@@ -36,13 +36,9 @@ impl Tenant {
     }
 
     /// Like [`query`](Self::query), but refuses a hybrid query whose text has nothing to search.
-    pub fn query_records<'a>(
-        &'a self,
-        request: &'a mut (impl Clone + Into<QueryRequest>),
-    ) -> Call<'a, QueryResponse> {
-        let mut request: QueryRequest = request.clone().into();
+    pub fn query_records<'a>(&'a self, request: &'a mut QueryRequest) -> Call<'a, QueryResponse> {
         self.perform(Action::Read, async move {
-            let response = match existing(self.query_in_place(&mut request).await) {
+            let response = match existing(self.query(request).await) {
                 // A namespace from the admin API has no vector attribute until its first write.
                 Err(error) if error.code() == Code::InvalidRequest && self.describe().await?.schema.id_kind.is_none() => None,
                 response => response?,

@@ -175,7 +175,6 @@ fn cases() -> Vec<Case> {
         caller!(Admin, ReadOnly, put_alias(AliasChange { name: name("acme"), namespace: name("acme"), if_namespace: None, keeps_quotas: false })),
         caller!(Admin, Nothing, delete_alias(&name("acme"))),
         tenant!(Restricted, Suspension, query(&mut all_rows().request), debug),
-        tenant!(Restricted, Suspension, query_in_place(&mut all_rows().request), debug),
         tenant!(Restricted, Suspension, run_query(&mut all_rows()), debug),
         tenant!(Reader, Suspension, run_query(&mut QueryBody { disable_cache: true, ..all_rows() })),
         tenant!(Restricted, Suspension, explain(all_rows().request), debug),

@@ -39,17 +39,12 @@ impl Rerank {
     }
 
     /// The most rows that the result can have.
-    pub fn max_rows(&self, request: &(impl Clone + Into<QueryRequest>)) -> usize {
-        Self::max_candidates(&request.clone().into()).min(self.limit.unwrap_or(usize::MAX))
+    pub fn max_rows(&self, request: &QueryRequest) -> usize {
+        Self::max_candidates(request).min(self.limit.unwrap_or(usize::MAX))
     }
 
     /// Checks that the rows of a request can be reranked. Errors: `InvalidRequest`.
-    pub fn check(
-        &self,
-        request: &(impl Clone + Into<QueryRequest>),
-        schema: &NamespaceSchema,
-    ) -> Result<()> {
-        let request: &QueryRequest = &request.clone().into();
+    pub fn check(&self, request: &QueryRequest, schema: &NamespaceSchema) -> Result<()> {
         let invalid = |problem: &str| Err(Error::invalid(format!("`rerank_by`: {problem}")));
         let name = &self.attribute;
         if is_blank(&self.query) {
