@@ -120,9 +120,6 @@ pub fn check_unindexed_scan(
     .with_retry_after_ms(RETRY_AFTER_MS))
 }
 
-#[doc(hidden)]
-pub use self::check_unindexed_scan as permit;
-
 #[cfg(test)]
 mod tests {
     use super::*;

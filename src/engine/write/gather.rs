@@ -349,7 +349,7 @@ fn check_unindexed_scan(view: &View, bound_write: &BoundWrite) -> Result<()> {
     for filter in bound_write.delete_filter.iter().chain(patch_filters) {
         filter.columns(&mut columns);
     }
-    indexing::permit(
+    indexing::check_unindexed_scan(
         &view.state,
         &bound_write.schema,
         &columns.attrs,

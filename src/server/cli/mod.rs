@@ -52,8 +52,6 @@ use crate::error::{Code, Error, Result};
 
 #[doc(hidden)]
 pub use self::child::{READ_COMMAND, set_program};
-#[doc(hidden)]
-pub use elacsym_api::EmbeddedService;
 
 /// A search engine whose only shared state is an object store.
 #[derive(Debug, Parser)]

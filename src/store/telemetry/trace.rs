@@ -182,18 +182,6 @@ impl Span {
         })
     }
 
-    #[doc(hidden)]
-    #[deprecated = "use `set_text`"]
-    pub fn text(&self, key: &'static str, value: impl Display) -> &Self {
-        self.set_text(key, value)
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "use `set_number`"]
-    pub fn number(&self, key: &'static str, value: impl TryInto<i64>) -> &Self {
-        self.set_number(key, value)
-    }
-
     /// Renames the span.
     pub fn rename(&self, name: impl Display) -> &Self {
         self.record(|span| span.update_name(name.to_string()))

@@ -30,6 +30,3 @@ pub use index::{Cluster, Index};
 pub use reach::{DEFAULT_MISS_RATE, Reach};
 pub use search::{Candidate, Search, SearchTarget, SearchWork, deviations};
 pub use tree::Tree;
-
-#[doc(hidden)]
-pub use self::DEFAULT_MISS_RATE as MISSED;

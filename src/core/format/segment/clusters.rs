@@ -392,12 +392,6 @@ impl VectorClusters {
         build::is_shared(n_vectors, &self.clusters)
     }
 
-    #[doc(hidden)]
-    #[deprecated = "use `is_reusable`"]
-    pub fn suits(&self, n_vectors: u32) -> bool {
-        self.is_reusable(n_vectors)
-    }
-
     /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         self.clusters.memory_bytes() as u64
