@@ -18,8 +18,7 @@ pub(crate) fn check_documented(path: &str, text: &str, metrics: &str, errors: &s
                 "{path}: error code `{word}` is not in docs/errors.md"
             ));
         }
-        // Log targets start with the names of crates.
-        let is_metric = plain && word.starts_with("elacsym_") && !path.ends_with("/targets.rs");
+        let is_metric = plain && word.starts_with("elacsym_");
         if is_metric && !lists_metric(metrics, word) {
             violations.push(format!("{path}: metric `{word}` is not in docs/metrics.md"));
         }

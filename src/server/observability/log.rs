@@ -10,11 +10,12 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer};
 
-use super::targets;
 use crate::config::{LogFormat, LogSettings};
 use crate::error::{Code, Error, ErrorKind, Result};
 
 const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
+/// The crates below the server that write to the log.
+const LOGGING_CRATES: [&str; 3] = ["api", "engine", "store"];
 
 /// Installs the global log subscriber. An invalid `RUST_LOG` logs a warning and falls back to `log.level`.
 ///
@@ -97,7 +98,7 @@ fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
     if let Some((level, word)) = misspelling.filter(|(_, word)| !LEVELS.contains(&word.as_str())) {
         return Err(format!("`{word}`: expected `{level}`?"));
     }
-    let parsed_filter = EnvFilter::builder().parse(silence_libraries(&targets::expand(filter)));
+    let parsed_filter = EnvFilter::builder().parse(silence_libraries(&in_all_crates(filter)));
     parsed_filter.map_err(|error| format!("`{filter}`: {error}"))
 }
 
@@ -116,8 +117,19 @@ fn parse_filter(level: &str) -> Result<EnvFilter> {
         return Err(invalid_filter());
     }
     EnvFilter::builder()
-        .parse(silence_libraries(&targets::expand(level)))
+        .parse(silence_libraries(&in_all_crates(level)))
         .map_err(|error| invalid_filter().with_source(error))
+}
+
+/// Lets `elacsym::wal` name that module in whichever crate has it. The added directives come first, so that explicit ones override them.
+fn in_all_crates(filter: &str) -> String {
+    let mut directives = String::new();
+    for directive in filter.split(',') {
+        if let Some(path) = directive.trim().strip_prefix("elacsym::") {
+            directives.extend(LOGGING_CRATES.map(|name| format!("elacsym_{name}::{path},")));
+        }
+    }
+    directives + filter
 }
 
 /// Silences foyer's open and close messages and rmcp's copies of requests, unless the filter names them explicitly.
@@ -271,89 +283,20 @@ mod tests {
     }
 
     #[test]
-    fn log_filter_with_an_elacsym_target_selects_the_matching_engine_modules() {
+    fn log_filter_target_selects_its_module_in_every_crate() {
         let log = || {
+            tracing::debug!(target: "elacsym_store::store::cache::disk", "cache");
             tracing::debug!(target: "elacsym_engine::wal::append", "wal");
-            tracing::debug!(target: "elacsym_engine::maintain::flush", "flush");
-            tracing::debug!(target: "elacsym_engine::write::commit", "commit");
+            tracing::debug!(target: "elacsym_api::access::jwks", "jwks");
             tracing::debug!(target: "elacsym::http::observe", "http");
         };
         for (filter, expected_lines) in [
             ("info,elacsym::wal=debug", "wal"),
-            ("elacsym::namespace=debug", "flush commit"),
-            ("elacsym::namespace::flush=debug", "flush"),
-            ("elacsym::namespace::write::commit=debug", "commit"),
-            ("elacsym::http=debug", "http"),
-            ("elacsym=debug,elacsym::namespace=off", "wal http"),
-            (
-                "elacsym_engine::write=off,elacsym::namespace=debug",
-                "flush",
-            ),
-        ] {
-            let rust_log = LogSettings {
-                rust_log: Some(filter.to_owned()),
-                ..LogSettings::default()
-            };
-            for text in [
-                logged_of(filter, LogFormat::Text, log),
-                logged_by(&rust_log, log),
-            ] {
-                let messages: Vec<_> = text
-                    .lines()
-                    .filter_map(|line| line.rsplit(' ').next())
-                    .collect();
-                assert_eq!(messages.join(" "), expected_lines, "{filter}");
-            }
-        }
-    }
-
-    #[test]
-    fn log_filter_target_selects_its_modules_in_every_crate() {
-        let log = || {
-            tracing::debug!(target: "elacsym_store::store::cache::disk", "cache");
-            tracing::debug!(target: "elacsym_store::config", "config");
-            tracing::debug!(target: "elacsym_store::runtime::memory", "memory");
-            tracing::debug!(target: "elacsym_store::telemetry::metrics", "metrics");
-            tracing::debug!(target: "elacsym_engine::wal", "wal");
-            tracing::debug!(target: "elacsym_engine::node", "node");
-            tracing::debug!(target: "elacsym_engine::node::preflight", "preflight");
-            tracing::debug!(target: "elacsym_api::access::jwks", "jwks");
-            tracing::debug!(target: "elacsym_api::tenancy::usage", "usage");
-            tracing::debug!(target: "elacsym_api::files", "files");
-            tracing::debug!(target: "elacsym_api::service::feed", "feed");
-            tracing::debug!(target: "elacsym_api::import", "import");
-            tracing::debug!(target: "elacsym::http::observe", "http");
-        };
-        for (filter, expected_lines) in [
-            ("elacsym::store=debug", "cache"),
-            ("elacsym_engine::store::cache=debug", "cache"),
-            (
-                "elacsym::config=debug,elacsym_engine::runtime=debug",
-                "config memory",
-            ),
-            ("elacsym::telemetry=debug", "metrics"),
-            (
-                "elacsym_engine=debug",
-                "cache config memory metrics wal node preflight",
-            ),
-            (
-                "elacsym::store=off,elacsym::cli=off,elacsym_engine=debug",
-                "config memory metrics wal",
-            ),
-            (
-                "elacsym=debug,elacsym_engine=off",
-                "jwks usage files feed import http",
-            ),
-            ("elacsym_engine::store=off,elacsym::store=debug", ""),
-            ("elacsym_store::store=off,elacsym_engine::store=debug", ""),
-            ("elacsym::cli=debug", "node preflight"),
-            ("elacsym_engine::db=debug", "node preflight"),
-            ("elacsym_engine::db::preflight=debug", "preflight"),
+            ("elacsym::store=debug,elacsym::http=debug", "cache http"),
             ("elacsym::access::jwks=debug", "jwks"),
-            ("elacsym::tenancy=debug,elacsym::files=debug", "usage files"),
-            ("elacsym::http=debug", "feed import http"),
-            ("elacsym::http::observe=debug", "http"),
-            ("elacsym::http::bulk=off,elacsym::http=debug", "feed http"),
+            ("elacsym=debug,elacsym::wal=off", "cache jwks http"),
+            ("elacsym_engine=debug", "wal"),
+            ("elacsym_store::store=off,elacsym::store=debug", ""),
         ] {
             let rust_log = LogSettings {
                 rust_log: Some(filter.to_owned()),

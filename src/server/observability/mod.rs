@@ -5,4 +5,3 @@
 pub mod log;
 #[cfg(feature = "grpc")]
 pub mod otlp;
-mod targets;
