@@ -9,7 +9,7 @@ pub(super) fn to_text(path: &Path) -> String {
         let valid = chunk.valid();
         for (offset, character) in valid.char_indices() {
             match character {
-                std::path::MAIN_SEPARATOR => text.push('/'),
+                _ if std::path::is_separator(character) => text.push('/'),
                 '\\' if escaped_byte(&valid.as_bytes()[offset..]).is_some() => {
                     text.push_str(r"\x5c")
                 }
