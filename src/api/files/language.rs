@@ -1,23 +1,26 @@
 //! The choice of a new attribute's text analysis, from a sample of its values.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
-use whatlang::Lang;
+use whatlang::{Info, Lang};
 
 use crate::types::{FullTextChange, Language};
 
 /// Bytes of a sample, and of one value in it.
 const SAMPLE_BYTES_MAX: usize = 32 << 10;
 const VALUE_BYTES_MAX: usize = 1 << 10;
-/// Below it, the detector is guessing. Wrong stems do little harm, since words as they are written rank first.
-const CONFIDENCE_MIN: f64 = 0.5;
 /// The average words of a line from which the lack of stems is worth a note.
 const PROSE_WORDS_MIN: usize = 6;
 /// Characters of the longest term: a SHA-512 digest.
 const TOKEN_LENGTH: u8 = 128;
 
-/// The beginnings of the first texts of an attribute.
+/// The beginnings of the first distinct texts of an attribute. A repeated label would make the detector sure of a wrong language.
 #[derive(Debug, Default)]
-pub struct TextSample(String);
+pub struct TextSample {
+    texts: BTreeSet<String>,
+    n_bytes: usize,
+}
 
 /// The analysis of a new attribute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -31,31 +34,34 @@ pub struct AnalysisChoice {
 impl TextSample {
     /// Whether further texts are ignored.
     pub fn is_full(&self) -> bool {
-        self.0.len() >= SAMPLE_BYTES_MAX
+        self.n_bytes >= SAMPLE_BYTES_MAX
     }
 
     /// Adds a text.
     pub fn add(&mut self, text: &str) {
-        if !self.is_full() {
-            let beginning = &text[..text.floor_char_boundary(VALUE_BYTES_MAX)];
-            self.0.extend([beginning, "\n"]);
+        let beginning = &text[..text.floor_char_boundary(VALUE_BYTES_MAX)];
+        if !self.is_full() && !self.texts.contains(beginning) {
+            self.n_bytes += beginning.len();
+            self.texts.insert(beginning.to_owned());
         }
     }
 
     /// Whether most of its letters are not of the English alphabet.
     pub(super) fn is_in_other_script(&self) -> bool {
-        let letters = self.0.chars().filter(|letter| letter.is_alphabetic());
+        let characters = self.texts.iter().flat_map(|text| text.chars());
+        let letters = characters.filter(|letter| letter.is_alphabetic());
         2 * letters.clone().filter(char::is_ascii).count() < letters.count()
     }
 
-    /// Detects the language. If that fails, the words get the stems of `fallback`.
+    /// Detects the language. If the detector is not sure, the words get the stems of `fallback`.
     pub fn choose(&self, fallback: Option<Language>) -> AnalysisChoice {
-        let info = whatlang::detect(&self.0).filter(|info| info.confidence() >= CONFIDENCE_MIN);
+        let text = String::from_iter(self.texts.iter().flat_map(|text| [text.as_str(), "\n"]));
+        let info = whatlang::detect(&text).filter(Info::is_reliable);
         let detected = info.map(|info| info.lang());
         AnalysisChoice {
             detected,
             stemmer: detected.map_or(fallback, stemmer),
-            is_prose: self.0.split_whitespace().count() >= PROSE_WORDS_MIN * self.0.lines().count(),
+            is_prose: text.split_whitespace().count() >= PROSE_WORDS_MIN * text.lines().count(),
         }
     }
 }
@@ -130,4 +136,31 @@ fn stemmer(language: Lang) -> Option<Language> {
         Lang::Tur => Language::Turkish,
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stemmer_of(texts: &[(&str, usize)]) -> Option<Language> {
+        let mut sample = TextSample::default();
+        for (text, n_repeats) in texts {
+            (0..*n_repeats).for_each(|_| sample.add(text));
+        }
+        sample.choose(None).stemmer
+    }
+
+    #[test]
+    fn repeated_labels_have_no_language_but_sentences_have() {
+        for (n_unique, n_prints) in [(40, 8), (158, 42)] {
+            let labels = [
+                ("on paper, unique", n_unique),
+                ("on paper, print", n_prints),
+            ];
+            assert_eq!(stemmer_of(&labels), None);
+        }
+        let sentence =
+            "Die Häuser stehen seit vielen Jahren an der alten Straße, und niemand wohnt darin.";
+        assert_eq!(stemmer_of(&[(sentence, 40)]), Some(Language::German));
+    }
 }
