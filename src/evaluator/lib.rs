@@ -12,7 +12,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
-use elacsym_api::files::text::Text;
+use elacsym_api::files::text;
 use elacsym_client::{Client, Namespace, QueryReply, search_options};
 use elacsym_types::{error, types};
 use flate2::bufread::MultiGzDecoder;
@@ -180,9 +180,7 @@ fn parse_file<T>(path: &Path, parse: fn(&str) -> Result<T>) -> Result<T> {
                 FILE_BYTES_MAX >> 20
             )));
         }
-        let mut utf8 = Vec::new();
-        Text::default().push(&bytes, true, &mut utf8)?;
-        parse(&String::from_utf8_lossy(&utf8))
+        parse(&text::decode(&bytes, None)?)
     };
     decode().map_err(|error| error.within(&format!("`{}`", path.display())))
 }

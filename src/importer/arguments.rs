@@ -52,7 +52,7 @@ pub struct ImportArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) distance_metric: Option<String>,
     /// Text encoding of the input, such as shift_jis. If several files are imported, files that are in UTF-8 are still read as UTF-8
-    /// [default: detected]
+    /// [default: UTF-8, or that of a byte order mark]
     #[arg(long, value_name = "NAME")]
     pub(crate) encoding: Option<String>,
     /// Action on invalid rows: abort stops the import, skip reports them and continues

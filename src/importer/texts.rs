@@ -61,10 +61,7 @@ impl<'a> Importer<'a> {
     /// Errors: `InvalidRequest` for the arguments.
     pub(super) fn new(context: Context<'a>) -> Result<Self> {
         let args = context.args;
-        args.encoding
-            .as_deref()
-            .map(Text::in_encoding)
-            .transpose()?;
+        Text::new(args.encoding.as_deref())?;
         let sizes = ChunkSizes::new(args.documents.chunk_size, args.documents.chunk_overlap);
         Ok(Self {
             context,

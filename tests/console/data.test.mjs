@@ -36,11 +36,11 @@ test("a dropped file gives the same documents in every format", async (t) => {
   const page = await visit(t, server);
   await audit(page, "empty");
   const csv = ["id,title,price", ...BOOKS.map((book) => Object.values(book).join(","))].join("\r\n");
-  for (const [file, name, content] of [
+  for (const [file, name, content, encoding] of [
     ["lines.ndjson", "lines", ndjson(BOOKS)],
     ["packed.jsonl.gz", "packed", gzipSync(ndjson(BOOKS))],
     ["plain.csv", "plain", csv],
-    ["Bücher (2).CSV", "Bucher-2", Buffer.from(csv.replaceAll(",", ";").replaceAll(".", ","), "latin1")],
+    ["Bücher (2).CSV", "Bucher-2", Buffer.from(csv.replaceAll(",", ";").replaceAll(".", ","), "latin1"), "latin1"],
     ["sheet.txt", "sheet", Buffer.from(`\ufeff${csv.replaceAll(",", "\t")}`, "utf16le")],
     [
       "columns.parquet",
@@ -49,6 +49,11 @@ test("a dropped file gives the same documents in every format", async (t) => {
     ],
   ]) {
     const dialog = await drop(page, file, content);
+    if (encoding) {
+      assert.match(await alerts(dialog), /line 2: the text is not valid UTF-8/);
+      await click(dialog, "More options");
+      await type(dialog, "Encoding", encoding);
+    }
     assert.deepEqual(
       (await tableRows(dialog, "Proposed schema")).map(([, type]) => type),
       ["uint", "float", "string"],

@@ -49,6 +49,11 @@ def test_failures_and_notes_name_the_file(tmp_path):
         elacsym.Chunker().file(tmp_path / "c.pdf")
     with pytest.raises(elacsym.BadRequestError, match="folder"):
         elacsym.Chunker().file(tmp_path)
-    with pytest.warns(UserWarning, match=r"b\.txt: read as windows-1252"):
-        assert elacsym.Chunker().file(tmp_path / "b.txt")[0]["text"] == "café"
+    with pytest.raises(elacsym.BadRequestError, match=r"b\.txt`: line 1: the text is not valid UTF-8"):
+        elacsym.Chunker().file(tmp_path / "b.txt")
+    western = elacsym.Chunker(encoding="windows-1252")
+    assert western.file(tmp_path / "b.txt")[0]["text"] == "café"
+    (tmp_path / "d.txt").write_bytes("café".encode())
+    with pytest.warns(UserWarning, match=r"d\.txt: read as UTF-8"):
+        assert western.file(tmp_path / "d.txt")[0]["text"] == "café"
     assert elacsym.Chunker(convert={"pdf": ["cat"]}).file(tmp_path / "a.pdf")[0]["text"] == PAGE

@@ -1,267 +1,167 @@
-//! Encoding detection and streaming conversion to UTF-8.
+//! Streaming conversion of a text file to UTF-8.
+//!
+//! The encoding is that of the byte order mark, or else the one that the user names, or else UTF-8. No code page is guessed: any bytes
+//! are valid in most of them, so a wrong guess would store garbled text.
 
-use std::fmt;
-
-use encoding_rs::{Decoder, Encoding, WINDOWS_1252};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
 use crate::error::{Error, Result};
 
-/// Bytes needed to detect a Unicode encoding.
-const BOM_BYTES_MAX: usize = 4;
-
-/// Bytes sampled to detect a code page.
+/// Bytes from which a sample for [`is_utf8_despite`] may end within a character.
 pub(crate) const SAMPLE_BYTES: usize = 64 << 10;
 
 /// Streaming decoder for a text file.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Text {
-    encoding: EncodingState,
-    /// An incomplete character, or the first bytes of the file.
-    undecoded_bytes: Vec<u8>,
-    lines: u64,
-    is_specified: bool,
-}
-
-#[derive(Default)]
-enum EncodingState {
-    /// No input yet.
-    #[default]
-    Unknown,
-    /// UTF-8, or plain ASCII so far.
-    Utf8 { is_confirmed: bool },
-    /// Any other encoding.
-    Other(Decoder),
-}
-
-impl fmt::Debug for EncodingState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Unknown => "nothing",
-            Self::Utf8 { .. } => "UTF-8",
-            Self::Other(decoder) => decoder.encoding().name(),
-        })
-    }
+    decoder: Decoder,
+    n_line_breaks: usize,
 }
 
 impl Text {
-    /// Creates a decoder for a named encoding, such as `shift_jis`. Errors: `InvalidRequest` for an unknown name.
-    pub fn in_encoding(name: &str) -> Result<Self> {
-        let encoding = Encoding::for_label(name.trim().as_bytes()).ok_or_else(|| {
+    /// Creates a decoder for an encoding such as `shift_jis`, by default UTF-8. Errors: `InvalidRequest` for an unknown name.
+    pub fn new(encoding: Option<&str>) -> Result<Self> {
+        let name = encoding.unwrap_or(UTF_8.name());
+        let encoding = Encoding::for_label(name.as_bytes()).ok_or_else(|| {
             Error::invalid(format!(
                 "encoding: expected a name such as `utf-8`, `windows-1252` or `shift_jis`, found `{name}`"
             ))
         })?;
         Ok(Self {
-            encoding: EncodingState::Other(encoding.new_decoder_with_bom_removal()),
-            is_specified: true,
-            ..Self::default()
+            decoder: encoding.new_decoder(),
+            n_line_breaks: 0,
         })
     }
 
-    /// The detected encoding, unless it is UTF-8.
-    pub fn guessed(&self) -> Option<&'static str> {
-        match &self.encoding {
-            EncodingState::Other(decoder) if !self.is_specified => Some(decoder.encoding().name()),
-            EncodingState::Other(_) | EncodingState::Unknown | EncodingState::Utf8 { .. } => None,
-        }
-    }
-
-    /// Decodes `bytes` and appends them to `utf8_output`; `is_last` marks the end of input.
+    /// Decodes the next bytes to UTF-8. `is_last` marks the end of the input, after which no call may follow.
     ///
-    /// Errors: `InvalidRequest` naming the invalid byte and its line.
-    pub fn push(&mut self, bytes: &[u8], is_last: bool, utf8_output: &mut Vec<u8>) -> Result<()> {
-        if self.undecoded_bytes.is_empty() && !matches!(self.encoding, EncodingState::Unknown) {
-            return self.decode(bytes, is_last, utf8_output);
+    /// Errors: `InvalidRequest` naming the invalid line.
+    pub fn push(&mut self, bytes: &[u8], is_last: bool) -> Result<String> {
+        let capacity = self
+            .decoder
+            .max_utf8_buffer_length_without_replacement(bytes.len());
+        let capacity = capacity.ok_or_else(|| Error::invalid("the text is too long"))?;
+        let mut text = String::with_capacity(capacity);
+        let (outcome, _) = self
+            .decoder
+            .decode_to_string_without_replacement(bytes, &mut text, is_last);
+        // A value may hold a zero, but no header does. UTF-16 without a mark and UTF-32 can pass for other encodings, with many zeros.
+        if self.n_line_breaks == 0 && text.lines().next().is_some_and(|line| line.contains('\0')) {
+            return Err(binary_data());
         }
-        self.undecoded_bytes.extend_from_slice(bytes);
-        if matches!(self.encoding, EncodingState::Unknown) {
-            if self.undecoded_bytes.len() < BOM_BYTES_MAX && !is_last {
-                return Ok(());
-            }
-            self.encoding = detect_unicode(&self.undecoded_bytes)?;
-            if matches!(self.encoding, EncodingState::Utf8 { .. })
-                && self.undecoded_bytes.starts_with(b"\xef\xbb\xbf")
-            {
-                self.undecoded_bytes.drain(..3);
-            }
-        }
-        let undecoded_bytes = std::mem::take(&mut self.undecoded_bytes);
-        self.decode(&undecoded_bytes, is_last, utf8_output)
-    }
-
-    fn decode(&mut self, bytes: &[u8], is_last: bool, utf8_output: &mut Vec<u8>) -> Result<()> {
-        let is_confirmed = match &mut self.encoding {
-            EncodingState::Other(decoder) => return convert(decoder, bytes, is_last, utf8_output),
-            EncodingState::Utf8 { is_confirmed } => is_confirmed,
-            EncodingState::Unknown => return Ok(()),
-        };
-        let Err(error) = std::str::from_utf8(bytes) else {
-            *is_confirmed |= !bytes.is_ascii();
-            self.lines += bytes.iter().filter(|byte| **byte == b'\n').count() as u64;
-            utf8_output.extend_from_slice(bytes);
-            return Ok(());
-        };
-        let (valid_prefix, invalid_suffix) = bytes.split_at(error.valid_up_to());
-        *is_confirmed |= !valid_prefix.is_ascii();
-        self.lines += valid_prefix.iter().filter(|byte| **byte == b'\n').count() as u64;
-        utf8_output.extend_from_slice(valid_prefix);
-        if error.error_len().is_none() && !is_last {
-            self.undecoded_bytes = invalid_suffix.to_vec();
-            return Ok(());
-        }
-        if *is_confirmed || !is_western(invalid_suffix) {
+        self.n_line_breaks += text.bytes().filter(|byte| *byte == b'\n').count();
+        if outcome != DecoderResult::InputEmpty {
             return Err(Error::invalid(format!(
-                "line {}: byte 0x{:02x} is not valid UTF-8: the file is corrupt, or its encoding must be specified \
-                 (`encoding`, such as windows-1251, gbk or shift_jis)",
-                self.lines + 1,
-                invalid_suffix.first().copied().unwrap_or_default()
+                "line {}: the text is not valid {}: save the file as UTF-8, or specify its encoding \
+                 (`encoding`, such as windows-1252 for Western European text from Windows, windows-1251, gbk or shift_jis)",
+                self.n_line_breaks + 1,
+                self.decoder.encoding().name()
             )));
         }
-        // Only ASCII so far, so assume Windows-1252.
-        let mut decoder = WINDOWS_1252.new_decoder_without_bom_handling();
-        convert(&mut decoder, invalid_suffix, is_last, utf8_output)?;
-        self.encoding = EncodingState::Other(decoder);
-        Ok(())
+        Ok(text)
     }
 }
 
-/// The Unicode encoding that a text shows beyond doubt, whatever is said of the files beside it. `sample` may end within a character.
-pub fn evident_encoding(sample: &[u8]) -> Option<&'static str> {
-    if let Some((encoding, _)) = Encoding::for_bom(sample) {
-        return Some(encoding.name());
+/// Decodes a whole document. Errors: as [`Text::new`] and [`Text::push`], and for a zero in any line.
+pub fn decode(bytes: &[u8], encoding: Option<&str>) -> Result<String> {
+    let text = Text::new(encoding)?.push(bytes, true)?;
+    if text.contains('\0') {
+        return Err(binary_data());
     }
-    let is_utf8 = match std::str::from_utf8(sample) {
-        Ok(_) => true,
-        Err(error) => error.error_len().is_none() && sample.len() >= SAMPLE_BYTES,
-    };
+    Ok(text)
+}
+
+fn binary_data() -> Error {
+    Error::invalid(
+        "expected text, found binary data: save a file in UTF-16 or UTF-32 as UTF-8, or specify its encoding (`encoding`, such as utf-16le)",
+    )
+}
+
+/// Whether a text is UTF-8 although another encoding is named, as for all files of a folder.
+pub fn is_utf8_despite(named: &str, sample: &[u8]) -> bool {
     // UTF-16 and ISO-2022-JP may consist of the bytes of ASCII, with its control characters.
     let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
     let is_other = sample.contains(&0) || (sample.is_ascii() && sample.iter().any(is_control));
-    (is_utf8 && !is_other).then_some(encoding_rs::UTF_8.name())
-}
-
-/// Whether two names stand for the same encoding.
-pub fn is_same_encoding(first: &str, second: &str) -> bool {
-    let find = |name: &str| Encoding::for_label(name.as_bytes());
-    find(first) == find(second)
-}
-
-/// Whether non-UTF-8 text looks Western European, that is, its non-ASCII bytes are mostly isolated. They come in runs in other
-/// scripts' code pages and in corrupt UTF-8.
-fn is_western(text: &[u8]) -> bool {
-    let text = &text[..text.len().min(SAMPLE_BYTES)];
-    let is_letter = |byte: &u8| *byte >= 0x80;
-    let n_letters = text.iter().filter(|byte| is_letter(byte)).count();
-    let byte_pairs = text.windows(2);
-    let n_letter_pairs = byte_pairs.filter(|pair| pair.iter().all(is_letter)).count();
-    3 * n_letter_pairs < n_letters
-}
-
-/// Detects UTF-16 from a byte order mark or the zero byte in the first character.
-fn detect_unicode(start: &[u8]) -> Result<EncodingState> {
-    let name = match start {
-        [0xff, 0xfe, 0, 0, ..]
-        | [0, 0, 0xfe, 0xff, ..]
-        | [1..=0xff, 0, 0, 0, ..]
-        | [0, 0, 0, 1..=0xff, ..] => {
-            return Err(Error::invalid(
-                "the text is encoded in UTF-32: save it as UTF-8",
-            ));
-        }
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => "utf-16le",
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => "utf-16be",
-        _ => {
-            return Ok(EncodingState::Utf8 {
-                is_confirmed: false,
-            });
-        }
+    let is_valid = match std::str::from_utf8(sample) {
+        Ok(_) => true,
+        Err(error) => error.error_len().is_none() && sample.len() >= SAMPLE_BYTES,
     };
-    let encoding = Encoding::for_label(name.as_bytes());
-    let encoding = encoding.ok_or_else(|| Error::internal("unknown encoding label"))?;
-    Ok(EncodingState::Other(
-        encoding.new_decoder_with_bom_removal(),
-    ))
-}
-
-fn convert(
-    decoder: &mut Decoder,
-    bytes: &[u8],
-    is_last: bool,
-    utf8_output: &mut Vec<u8>,
-) -> Result<()> {
-    let capacity = decoder.max_utf8_buffer_length(bytes.len());
-    let capacity = capacity.ok_or_else(|| Error::invalid("the text is too long"))?;
-    let start = utf8_output.len();
-    utf8_output.resize(start + capacity, 0);
-    let (_, _, n_written, has_errors) =
-        decoder.decode_to_utf8(bytes, &mut utf8_output[start..], is_last);
-    utf8_output.truncate(start + n_written);
-    if has_errors {
-        Err(Error::invalid(format!(
-            "the text is not {}: specify its encoding (`encoding`), or save it as UTF-8",
-            decoder.encoding().name()
-        )))
-    } else {
-        Ok(())
-    }
+    is_valid && !is_other && Encoding::for_label(named.as_bytes()) != Some(UTF_8)
 }
 
 #[cfg(test)]
 mod tests {
+    use encoding_rs::WINDOWS_1252;
+
     use super::*;
 
-    fn decoded(text: &mut Text, bytes: &[u8], step: usize) -> Result<String> {
-        let mut utf8_output = Vec::new();
+    const TABLE: &str = "id,name\r\n1,Müller – 5 €\r\n";
+
+    fn decoded(bytes: &[u8], encoding: Option<&str>, step: usize) -> Result<String> {
+        let mut decoder = Text::new(encoding)?;
+        let mut text = String::new();
         for chunk in bytes.chunks(step) {
-            text.push(chunk, false, &mut utf8_output)?;
+            text += &decoder.push(chunk, false)?;
         }
-        text.push(b"", true, &mut utf8_output)?;
-        Ok(String::from_utf8(utf8_output).expect("UTF-8"))
+        Ok(text + &decoder.push(b"", true)?)
+    }
+
+    fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(order).collect()
+    }
+
+    fn utf32(text: &str, order: fn(u32) -> [u8; 4]) -> Vec<u8> {
+        text.chars().map(u32::from).flat_map(order).collect()
     }
 
     #[test]
-    fn detected_encodings_decode_to_the_same_text_at_any_chunk_size() {
-        let text = "id,name\r\n1,Müller – 5 €\r\n";
-        let encode_utf16 = |order: fn(u16) -> [u8; 2], mark: bool| -> Vec<u8> {
-            let mark = mark.then_some('\u{feff}');
-            let chars: String = mark.into_iter().chain(text.chars()).collect();
-            chars.encode_utf16().flat_map(order).collect()
-        };
-        let (windows, _, _) = WINDOWS_1252.encode(text);
-        let ways = [
-            text.as_bytes().to_vec(),
-            [b"\xef\xbb\xbf", text.as_bytes()].concat(),
-            encode_utf16(u16::to_le_bytes, true),
-            encode_utf16(u16::to_be_bytes, true),
-            encode_utf16(u16::to_le_bytes, false),
-            encode_utf16(u16::to_be_bytes, false),
-            windows.into_owned(),
-        ];
-        for bytes in ways {
+    fn marked_and_named_encodings_decode_to_the_same_text_at_any_chunk_size() {
+        let marked = format!("\u{feff}{TABLE}");
+        for (bytes, encoding) in [
+            (TABLE.as_bytes().to_vec(), None),
+            (marked.as_bytes().to_vec(), None),
+            (marked.as_bytes().to_vec(), Some("windows-1252")),
+            (utf16(&marked, u16::to_le_bytes), None),
+            (utf16(&marked, u16::to_be_bytes), None),
+            (utf16(&marked, u16::to_be_bytes), Some("gbk")),
+            (utf16(TABLE, u16::to_le_bytes), Some("utf-16le")),
+            (utf16(TABLE, u16::to_be_bytes), Some("utf-16be")),
+            (WINDOWS_1252.encode(TABLE).0.into_owned(), Some(" latin1 ")),
+        ] {
             for step in [1, 2, 3, 5, 1_000] {
-                let decoded_text = decoded(&mut Text::default(), &bytes, step).expect("text");
-                assert_eq!(decoded_text, text, "{:?} by {step}", &bytes[..8]);
+                let text = decoded(&bytes, encoding, step).expect("text");
+                assert_eq!(text, TABLE, "{:?} by {step}", &bytes[..8]);
             }
         }
+        let japanese = decoded(b"\x93\xfa\x96{", Some("shift_jis"), 1);
+        assert_eq!(japanese.expect("text"), "日本");
+        assert_eq!(decoded(b"id\n\0", None, 1).expect("text"), "id\n\0");
+        assert!(Text::new(Some("klingon")).is_err());
     }
 
     #[test]
-    fn invalid_bytes_and_unsupported_encodings_are_reported() {
-        for (text, location) in [
-            (&b"1,\xc3\xa9\n2,\xff\n"[..], "line 2: byte 0xff"),
-            (b"1,\xeb\n2,s\xc3\xa9s\xc3\xb4\n", "line 1: byte 0xeb"),
-            (b"1,\xb6\xc0\xb2\xfc\xb6\xda\n", "line 1: byte 0xb6"),
+    fn other_encodings_and_invalid_bytes_are_refused_with_the_way_out() {
+        let binary = "expected text, found binary data";
+        for (bytes, cause) in [
+            (
+                WINDOWS_1252.encode(TABLE).0.into_owned(),
+                "line 2: the text is not valid UTF-8",
+            ),
+            (b"1,\xc3\xa9\n2,\xff\n".to_vec(), "line 2"),
+            (b"1,a\n2,\xc3".to_vec(), "line 2"),
+            (b"1,\xeb\n2,s\xc3\xa9s\xc3\xb4\n".to_vec(), "line 1"),
+            (b"1,\xb6\xc0\xb2\xfc\xb6\xda\n".to_vec(), "line 1"),
+            (utf16("id\n1\n", u16::to_le_bytes), binary),
+            (utf16("id\n1\n", u16::to_be_bytes), binary),
+            (utf32("id\n1\n", u32::to_le_bytes), binary),
+            (utf32("\u{feff}id\n1\n", u32::to_le_bytes), binary),
+            (utf32("\u{feff}id\n1\n", u32::to_be_bytes), binary),
         ] {
-            let error = decoded(&mut Text::default(), text, 100).expect_err("refused");
-            assert!(error.message().starts_with(location), "{error}");
+            for step in [1, 100] {
+                let error = decoded(&bytes, None, step).expect_err("refused");
+                let message = error.message();
+                assert!(message.starts_with(cause), "{bytes:?}: {message}");
+                assert!(message.contains("(`encoding`, such as"), "{message}");
+            }
         }
-        let error = decoded(&mut Text::default(), b"\xff\xfe\0\0a\0\0\0", 100);
-        assert!(error.expect_err("refused").message().contains("UTF-32"));
-        assert!(Text::in_encoding("klingon").is_err());
-        let mut told = Text::in_encoding("shift_jis").expect("known");
-        assert_eq!(
-            decoded(&mut told, b"\x93\xfa\x96{", 1).expect("text"),
-            "日本"
-        );
     }
 }

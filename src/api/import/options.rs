@@ -321,9 +321,7 @@ impl ImportOptions {
 
     /// Errors: `InvalidRequest` for an unknown encoding.
     pub(super) fn text_decoder(&self) -> Result<Text> {
-        self.encoding
-            .as_deref()
-            .map_or_else(|| Ok(Text::default()), Text::in_encoding)
+        Text::new(self.encoding.as_deref())
     }
 
     /// Applies a single parameter. Their order matters, since `vector` and `map` may name the same column.

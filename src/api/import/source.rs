@@ -57,7 +57,6 @@ pub(super) struct Source {
     is_keyed: bool,
     has_small_pieces: bool,
     n_notes: usize,
-    has_noted_encoding: bool,
 }
 
 enum Reader {
@@ -151,7 +150,6 @@ impl Source {
             is_keyed,
             has_small_pieces: false,
             n_notes: 0,
-            has_noted_encoding: false,
         })
     }
 
@@ -233,8 +231,7 @@ impl Source {
             }
             Reader::Json(_) | Reader::Table(_) => {}
         }
-        let mut text = Vec::with_capacity(plain_bytes.len());
-        self.text.push(plain_bytes, is_last, &mut text)?;
+        let text = self.text.push(plain_bytes, is_last)?.into_bytes();
         match &mut self.reader {
             Reader::Json(json) => json.push(text, is_last)?,
             Reader::Table(table) => table.push(&text),
@@ -287,7 +284,7 @@ impl Source {
             "send smaller ones",
         )?;
         let meter = Meter::new(self.budget.clone(), 0, PARSED_BYTES_MAX);
-        let (mut piece, digest, bytes) = match &mut self.reader {
+        let (piece, digest, bytes) = match &mut self.reader {
             Reader::Json(json) => {
                 let Some((piece, text)) = json.piece(self.is_input_consumed, &meter)? else {
                     return Ok(ReadOutcome::NeedInput);
@@ -336,10 +333,6 @@ impl Source {
                 }
             }
         };
-        if let Some(encoding) = self.text.guessed().filter(|_| !self.has_noted_encoding) {
-            self.has_noted_encoding = true;
-            piece.notes.push(format!("the text was read as {encoding}"));
-        }
         let mut permits = meter.into_permits();
         permits.extend(self.piece_lease.take());
         Ok(ReadOutcome::Ready(ParsedPiece {

@@ -9,7 +9,7 @@ use super::format::Format;
 use super::options::ImportOptions;
 use crate::error::{Error, Result};
 use crate::files::table::{QuoteStyle, SurveyedTable, Table, TableOptions, retype};
-use crate::files::text::{SAMPLE_BYTES, evident_encoding, is_same_encoding};
+use crate::files::text::{SAMPLE_BYTES, is_utf8_despite};
 use crate::types::NamespaceSchema;
 
 /// Bytes that are read at a time.
@@ -71,7 +71,7 @@ impl Survey {
         Ok(())
     }
 
-    /// The encoding of a file that is evidently Unicode, if the options name another. Errors: as [`Self::add`].
+    /// The encoding of a file that is UTF-8, if the options name another. Errors: as [`Self::add`].
     pub fn own_encoding<R: Read>(
         options: &ImportOptions,
         compression: Option<&str>,
@@ -90,8 +90,8 @@ impl Survey {
             }
             Ok(sample.len() < SAMPLE_BYTES)
         })?;
-        let encoding = evident_encoding(&sample).filter(|_| !sample.is_empty());
-        Ok(encoding.filter(|encoding| !is_same_encoding(encoding, named)))
+        let is_utf8 = !sample.is_empty() && is_utf8_despite(named, &sample);
+        Ok(is_utf8.then_some("UTF-8"))
     }
 
     /// Adds a file that cannot be read twice.
@@ -127,9 +127,7 @@ fn read_table(
 ) -> Result<()> {
     let mut decoder = options.text_decoder()?;
     read_plain(file, compression, |plain_bytes, is_last| {
-        let mut text = Vec::with_capacity(plain_bytes.len());
-        decoder.push(&plain_bytes, is_last, &mut text)?;
-        table.push(&text);
+        table.push(decoder.push(&plain_bytes, is_last)?.as_bytes());
         table.survey(is_last).map(|()| true)
     })
 }

@@ -18,7 +18,7 @@ use super::process::{self, Failure};
 use super::sheet::{self, Sheet};
 use crate::chunks::{Document, FrontMatter};
 use crate::error::{Error, Result};
-use crate::files::text::{Text, evident_encoding, is_same_encoding};
+use crate::files::text::{decode, is_utf8_despite};
 
 /// Maximum size of a text, bytes: many times a long book.
 const TEXT_BYTES_MAX: u64 = 64 << 20;
@@ -35,7 +35,7 @@ pub struct DocumentReader {
     pub converters: Vec<Converter>,
     /// The encoding of texts.
     pub encoding: Option<String>,
-    /// Whether that holds even for a file that is evidently Unicode.
+    /// Whether that holds even for a file that is valid UTF-8.
     pub is_encoding_certain: bool,
     /// The time that a program may take for one file.
     pub time_limit: Duration,
@@ -46,7 +46,7 @@ pub struct DocumentReader {
 pub struct Content {
     /// Changes with the text that reading gives.
     pub digest: u128,
-    /// The encoding of a text, if that may surprise.
+    /// The encoding of a text, if another was named.
     pub encoding: Option<&'static str>,
     path: PathBuf,
     body: Body,
@@ -183,10 +183,10 @@ impl DocumentReader {
 
     fn decode(&self, bytes: &[u8]) -> Result<(String, Option<&'static str>)> {
         let named = self.encoding.as_deref();
-        let own_encoding = (named.filter(|_| !self.is_encoding_certain))
-            .and_then(|named| evident_encoding(bytes).filter(|own| !is_same_encoding(own, named)));
-        let (text, guess) = decode(bytes, own_encoding.or(named))?;
-        Ok((text, own_encoding.filter(|_| !bytes.is_ascii()).or(guess)))
+        if !self.is_encoding_certain && named.is_some_and(|named| is_utf8_despite(named, bytes)) {
+            return Ok((decode(bytes, None)?, (!bytes.is_ascii()).then_some("UTF-8")));
+        }
+        Ok((decode(bytes, named)?, None))
     }
 
     /// Reads an open file. Errors: `InvalidRequest` with the reason why it has no text; `Unavailable`.
@@ -259,13 +259,13 @@ impl DocumentReader {
             .command(&std::path::absolute(path).map_err(|error| unreadable_file(path, error))?);
         let output = process::run(command, Stdio::null(), self.time_limit);
         let output = output.map_err(|failure| self.program_error(path, &program, &failure))?;
-        let text = decode(&output, None).map_err(|error| {
+        let text = decode(&output, None).map_err(|_| {
             invalid_file(
                 path,
-                &format!("the output of {program}: {}", error.message()),
+                &format!("the output of {program} is not text in UTF-8: have it print UTF-8"),
             )
         })?;
-        Some(Document::converted(&text.0))
+        Some(Document::converted(&text))
             .filter(|document| !document.is_blank())
             .ok_or_else(|| {
                 invalid_file(
@@ -289,23 +289,6 @@ impl DocumentKind {
             Self::Text | Self::Read(_) => Document::plain(text),
         }
     }
-}
-
-/// Returns a text, and its encoding if that was guessed. Errors: `InvalidRequest`.
-pub(super) fn decode(
-    bytes: &[u8],
-    encoding: Option<&str>,
-) -> Result<(String, Option<&'static str>)> {
-    let mut decoder = encoding.map_or_else(|| Ok(Text::default()), Text::in_encoding)?;
-    let mut utf8 = Vec::new();
-    decoder.push(bytes, true, &mut utf8)?;
-    let text = String::from_utf8(utf8)
-        .ok()
-        .filter(|text| !text.contains('\0'));
-    Ok((
-        text.ok_or_else(|| Error::invalid("expected text, found binary data"))?,
-        decoder.guessed(),
-    ))
 }
 
 /// Leaves the file at its start.

@@ -322,7 +322,7 @@ fn messages_name_flags_in_place_of_parameters() {
 }
 
 #[test]
-fn each_file_of_a_folder_keeps_its_encoding_and_a_guess_is_told() {
+fn each_file_of_a_folder_keeps_its_encoding_and_no_code_page_is_guessed() {
     let utf16: Vec<u8> = "\u{feff}id\n丙"
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
@@ -363,7 +363,7 @@ fn each_file_of_a_folder_keeps_its_encoding_and_a_guess_is_told() {
     let turkish = folder(&[("n/a.txt", b"a\xe7\xfdklamas\xfdd\xfdr")]);
     let printed = import_in(turkish.path(), ".", "n").1;
     assert!(
-        printed.contains("`n/a.txt` was read as windows-1252 (--encoding)"),
+        printed.contains("`n/a.txt`: line 1: the text is not valid UTF-8"),
         "{printed}"
     );
     assert!(import_in(turkish.path(), ".", "n --encoding windows-1254").0);

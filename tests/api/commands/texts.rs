@@ -228,6 +228,8 @@ fn text_is_read_in_any_usual_encoding_and_a_long_file_is_replaced_whole() {
         "notes",
         "--format",
         "text",
+        "--encoding",
+        "windows-1252",
         "--chunk-size",
         "12",
     ];

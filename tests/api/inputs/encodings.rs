@@ -42,7 +42,7 @@ const BODIES: [(&str, &str, &str); 7] = [
 ];
 
 #[tokio::test]
-async fn non_utf8_body_is_refused_naming_its_encoding_and_a_utf8_bom_is_skipped() {
+async fn non_utf8_body_is_refused_naming_the_byte_and_a_utf8_bom_is_skipped() {
     let app = app(&[]).await;
     let vectors = json!({"upsert_rows": [{"id": 1, "t": "é", "vector": [1, 1]}], "distance_metric": "cosine_distance"});
     post(&app, "/v2/namespaces/v", &vectors).await;
@@ -58,15 +58,11 @@ async fn non_utf8_body_is_refused_naming_its_encoding_and_a_utf8_bom_is_skipped(
                 200,
                 "",
             ),
-            (utf16(body, u16::to_le_bytes), 400, "UTF-16 (little-endian)"),
-            (utf16(body, u16::to_be_bytes), 400, "UTF-16 (big-endian)"),
-            (
-                utf16(&marked, u16::to_le_bytes),
-                400,
-                "UTF-16 (little-endian)",
-            ),
-            (utf16(&marked, u16::to_be_bytes), 400, "UTF-16 (big-endian)"),
-            (windows, 400, "looks like Windows-1252"),
+            (utf16(body, u16::to_le_bytes), 400, "is invalid"),
+            (utf16(body, u16::to_be_bytes), 400, "is invalid"),
+            (utf16(&marked, u16::to_le_bytes), 400, "byte 0xff"),
+            (utf16(&marked, u16::to_be_bytes), 400, "byte 0xfe"),
+            (windows, 400, "byte 0xe9"),
         ] {
             for packed in [false, true] {
                 let mut request = match packed {
@@ -95,14 +91,14 @@ async fn non_utf8_body_is_refused_naming_its_encoding_and_a_utf8_bom_is_skipped(
         b"{\"upsert_rows\": [{\"id\": 1,\n \"t\": \"caf\xe9\"}]}".to_vec(),
     )
     .await;
-    let error = "the body is not UTF-8 but looks like Windows-1252 (or another code page), where byte 0xe9 at line 2 column 11 is `é`: save or send it as UTF-8";
+    let error = "the body is not JSON in UTF-8: byte 0xe9 at line 2 column 11 is invalid: save or send it as UTF-8";
     assert_eq!((status, &answer["error"]), (400, &json!(error)));
     let whole = "{\"deletes\": [\"日本\"]}".as_bytes();
     let damaged = [&whole[..18], &whole[19..]].concat();
     for (body, error) in [
         (
             damaged,
-            "the body is not UTF-8: byte 0xe6 at line 1 column 18 is invalid",
+            "the body is not JSON in UTF-8: byte 0xe6 at line 1 column 18 is invalid: save or send it as UTF-8",
         ),
         (
             whole[..19].to_vec(),

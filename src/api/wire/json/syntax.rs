@@ -2,8 +2,6 @@
 
 use std::str;
 
-use encoding_rs::WINDOWS_1252;
-
 use crate::error::{Code, Error, ErrorKind};
 use crate::files::json;
 
@@ -13,7 +11,6 @@ const QUOTED_CHARS_MAX: usize = 100;
 /// Explains a parse failure as `InvalidRequest` with code `not_json`.
 pub(crate) fn not_json(body: &[u8], error: &serde_json::Error) -> Error {
     let cause = diagnose_encoding(body)
-        .or_else(|| diagnose_invalid_utf8(body))
         .or_else(|| word(body, error))
         .unwrap_or_else(|| {
             format!(
@@ -24,46 +21,21 @@ pub(crate) fn not_json(body: &[u8], error: &serde_json::Error) -> Error {
     Error::new(ErrorKind::InvalidRequest, Code::NotJson, cause)
 }
 
-/// Detects UTF-16 and UTF-32 from a byte order mark or the zero bytes in the first character, which is ASCII.
+/// Locates the first byte that JSON in UTF-8 cannot have. UTF-16 may be valid UTF-8, but has zeros.
 fn diagnose_encoding(body: &[u8]) -> Option<String> {
-    let name = match body {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => "UTF-32",
-        [0xff, 0xfe, ..] => "UTF-16 (little-endian)",
-        [0xfe, 0xff, ..] => "UTF-16 (big-endian)",
-        [1..=0xff, 0, 0, 0, ..] | [0, 0, 0, 1..=0xff, ..] => "UTF-32",
-        [1..=0xff, 0, ..] => "UTF-16 (little-endian)",
-        [0, 1..=0xff, ..] => "UTF-16 (big-endian)",
-        _ => return None,
+    let offset = match str::from_utf8(body) {
+        Ok(text) => text.find('\0')?,
+        Err(error) if error.error_len().is_none() => {
+            return Some("the body is truncated: it ends within a character".to_owned());
+        }
+        Err(error) => error.valid_up_to(),
     };
+    let byte = body.get(offset)?;
+    let lines = || body[..offset].split(|byte| *byte == b'\n');
+    let line = lines().count();
+    let column = 1 + lines().next_back()?.len();
     Some(format!(
-        "the body is encoded in {name}: expected JSON in UTF-8, save or send it as UTF-8"
-    ))
-}
-
-/// Diagnoses the first invalid UTF-8 byte, which often indicates a single-byte encoding.
-fn diagnose_invalid_utf8(body: &[u8]) -> Option<String> {
-    let error = str::from_utf8(body).err()?;
-    let (bytes_before, remaining_bytes) = body.split_at(error.valid_up_to());
-    let byte = *remaining_bytes.first()?;
-    let line = 1 + bytes_before.iter().filter(|byte| **byte == b'\n').count();
-    let column = 1 + bytes_before
-        .iter()
-        .rev()
-        .take_while(|byte| **byte != b'\n')
-        .count();
-    let location = format!("byte 0x{byte:02x} at line {line} column {column}");
-    if error.error_len().is_none() {
-        return Some("the body is truncated: it ends within a character".to_owned());
-    }
-    // Earlier multi-byte characters suggest corrupt UTF-8.
-    if !bytes_before.is_ascii() {
-        return Some(format!("the body is not UTF-8: {location} is invalid"));
-    }
-    let invalid_byte = [byte];
-    let (character, _) = WINDOWS_1252.decode_without_bom_handling(&invalid_byte);
-    Some(format!(
-        "the body is not UTF-8 but looks like Windows-1252 (or another code page), where {location} is `{character}`: save or \
-         send it as UTF-8"
+        "the body is not JSON in UTF-8: byte 0x{byte:02x} at line {line} column {column} is invalid: save or send it as UTF-8"
     ))
 }
 

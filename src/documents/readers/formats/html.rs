@@ -11,9 +11,8 @@ use regex::bytes::Regex;
 
 use super::superscripts::Edge;
 use crate::chunks::{Document, Place};
-use crate::files::text::evident_encoding;
+use crate::files::text::{decode, is_utf8_despite};
 use crate::readers::child::Refusal;
-use crate::readers::reader::decode;
 
 /// Bytes at the start of a file in which it names its encoding.
 const HEAD_BYTES: usize = 4 << 10;
@@ -338,7 +337,7 @@ impl Block {
     }
 }
 
-/// Reads a page. `encoding` is for one that is not evidently Unicode, and names none.
+/// Reads a page. `encoding` is for one that is not UTF-8, and names none.
 pub(super) fn read(bytes: &[u8], encoding: Option<&str>) -> Result<Document, Refusal> {
     let head = CHARSET.captures(&bytes[..bytes.len().min(HEAD_BYTES)]);
     let named = head.and_then(|groups| encoding_rs::Encoding::for_label(&groups[1]));
@@ -346,12 +345,13 @@ pub(super) fn read(bytes: &[u8], encoding: Option<&str>) -> Result<Document, Ref
     let named = named
         .filter(|named| named.output_encoding() != encoding_rs::UTF_8)
         .map(|named| named.name());
-    let decoded = decode(bytes, evident_encoding(bytes).or(named).or(encoding));
-    let (html, guess) = decoded.map_err(|error| Refusal::Other(error.message().to_owned()))?;
-    let (page, mut document) = (Page::parse(&html), Document::default());
-    document
-        .notes
-        .extend(guess.map(|guess| format!("read as {guess} (`encoding`)")));
+    let encoding = named
+        .or(encoding)
+        .filter(|name| !is_utf8_despite(name, bytes));
+    let html =
+        decode(bytes, encoding).map_err(|error| Refusal::Other(error.message().to_owned()))?;
+    let page = Page::parse(&html);
+    let mut document = Document::default();
     document.set_title(page.title.as_deref().unwrap_or_default());
     page.push_to(&mut document, true);
     Ok(document)

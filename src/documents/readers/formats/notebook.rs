@@ -4,8 +4,8 @@ use serde::Deserialize;
 
 use super::damaged;
 use crate::chunks::{Document, Place};
+use crate::files::text::decode;
 use crate::readers::child::Refusal;
-use crate::readers::reader::decode;
 
 const FORMAT: &str = "a notebook of format 4";
 /// Bytes of an output that are kept. Longer ones are logs and data.
@@ -56,7 +56,7 @@ fn text_of(lines: Option<Lines>) -> String {
 }
 
 pub(super) fn read(bytes: &[u8]) -> Result<Document, Refusal> {
-    let (json, _) = decode(bytes, None).map_err(|error| damaged(FORMAT, error.message()))?;
+    let json = decode(bytes, None).map_err(|error| damaged(FORMAT, error.message()))?;
     let notebook: Notebook = serde_json::from_str(&json).map_err(|error| damaged(FORMAT, error))?;
     let mut document = Document::default();
     for (cell, number) in notebook.cells.into_iter().zip(1..) {

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use quoted_printable::ParseMode;
 
 use super::package;
+use crate::files::text::decode;
 use crate::readers::formats::html;
-use crate::readers::reader::decode;
 
 /// The paragraphs of such a file; `None` for a format that is not read.
 pub(super) fn paragraphs(name: &str, bytes: &[u8]) -> Option<Vec<String>> {
@@ -15,7 +15,7 @@ pub(super) fn paragraphs(name: &str, bytes: &[u8]) -> Option<Vec<String>> {
     let text = match extension.as_str() {
         _ if bytes.starts_with(b"PK") => return package::plain_paragraphs(bytes),
         _ if bytes.starts_with(b"{\\rtf") => return None,
-        "txt" => decode(bytes, None).ok()?.0,
+        "txt" => decode(bytes, None).ok()?,
         "mht" | "mhtml" => from_html(&page_of_web_archive(bytes)?)?,
         _ => from_html(bytes)?,
     };

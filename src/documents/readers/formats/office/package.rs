@@ -8,6 +8,7 @@ use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
 use super::numbering::ParagraphCounter;
 use super::{word, xml};
+use crate::files::text::decode;
 use crate::readers::formats::archive;
 
 /// The only name under which undoc looks for the text of a Word file.
@@ -62,9 +63,7 @@ impl Package<'_> {
     }
 
     fn text(&mut self, part: &str) -> Option<String> {
-        let bytes = self.bytes(part)?;
-        let (text, _, has_errors) = encoding_rs::UTF_8.decode(&bytes);
-        (!has_errors).then(|| text.into_owned())
+        decode(&self.bytes(part)?, None).ok()
     }
 
     pub(super) fn relationships(&mut self, part: &str) -> Vec<Relationship> {

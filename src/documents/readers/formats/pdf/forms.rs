@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use unpdf::parser::backend::decode_text_simple;
 use unpdf::parser::raw::{PdfDict, PdfObject, RawDocument, stream};
 
 use super::excerpt::ObjectId;
-use super::headings::decode;
 
 /// The flag of a hidden annotation, and that of a field for a password.
 const HIDDEN: i64 = 1 << 1;
@@ -55,8 +55,8 @@ impl<'a> Annotation<'a> {
     fn text_of(&self, value: &'a PdfObject) -> Option<String> {
         let text = |value: &'a PdfObject| match self.option_label(self.pdf.resolve(value)) {
             PdfObject::Name(name) if name == b"Off" => None,
-            PdfObject::Str(bytes) | PdfObject::Name(bytes) => Some(decode(bytes)),
-            PdfObject::Stream(text) => Some(decode(&stream::decompress(text).ok()?)),
+            PdfObject::Str(bytes) | PdfObject::Name(bytes) => Some(decode_text_simple(bytes)),
+            PdfObject::Stream(text) => Some(decode_text_simple(&stream::decompress(text).ok()?)),
             _ => None,
         };
         let values = value.as_array().unwrap_or(std::slice::from_ref(value));

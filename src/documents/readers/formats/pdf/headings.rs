@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use unpdf::parser::backend::decode_text_simple;
 use unpdf::parser::raw::{PdfDict, PdfObject, RawDocument};
 use unpdf::{Block, Page, Paragraph};
 
@@ -26,18 +27,6 @@ fn letters(text: &str) -> String {
         .filter(|letter| letter.is_alphabetic())
         .flat_map(char::to_lowercase)
         .collect()
-}
-
-/// The encoding without a mark has the letters of Latin-1.
-pub(super) fn decode(bytes: &[u8]) -> String {
-    match bytes {
-        [0xfe, 0xff, rest @ ..] => {
-            let units = rest.as_chunks().0.iter().copied().map(u16::from_be_bytes);
-            String::from_utf16_lossy(&Vec::from_iter(units))
-        }
-        _ => String::from_utf8(bytes.to_vec())
-            .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
-    }
 }
 
 /// The bookmarks that name their page. unpdf would walk the tree of all pages for each.
@@ -65,7 +54,7 @@ fn bookmarks(pdf: &RawDocument, page_ids: &[ObjectId]) -> Bookmarks {
             continue;
         };
         let title = entry(item, "Title");
-        let title = letters(&decode(
+        let title = letters(&decode_text_simple(
             title
                 .as_ref()
                 .and_then(PdfObject::as_str_bytes)

@@ -136,7 +136,7 @@ function optionFields(name, setOption) {
   const choice = (option, values) =>
     select([["", t("import.automatic")], ...values], "", (value) => setOption(option, value));
   const more = [
-    field(t("import.encoding"), text("encoding", t("import.automatic"))),
+    field(t("import.encoding"), text("encoding", "utf-8")),
     field(
       t("import.decimal"),
       choice("decimal", [
