@@ -2,26 +2,18 @@
 
 use std::io::{self, Read, Write};
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 #[cfg(feature = "formats")]
 use super::formats::{read, spreadsheet::read as read_sheet};
 use super::kind::DocumentKind;
+use super::refusal::Refusal;
 use super::sheet::Sheet;
 use crate::chunks::Document;
 use crate::error::{Error, Result};
 
 /// Maximum memory of the child, bytes.
 pub(super) const MEMORY_BYTES_MAX: u64 = 2 << 30;
-
-/// The reason why a file has no text.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Refusal {
-    /// A PDF whose pages are pictures.
-    Scan,
-    Locked,
-    Other(String),
-}
 
 #[cfg(not(feature = "formats"))]
 fn read(format: super::kind::ReadFormat, _: Vec<u8>, _: Option<&str>) -> Result<Document, Refusal> {

@@ -11,6 +11,7 @@ mod formats;
 mod kind;
 mod process;
 mod reader;
+mod refusal;
 mod sheet;
 
 pub use self::child::run_child;

@@ -10,11 +10,12 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::child::{MEMORY_BYTES_MAX, Refusal};
+use super::child::MEMORY_BYTES_MAX;
 use super::compression::{expand, is_compressed};
 use super::converter::Converter;
 use super::kind::{DocumentKind, ReadFormat};
 use super::process::{self, Failure};
+use super::refusal::Refusal;
 use super::sheet::{self, Sheet};
 use crate::chunks::{Document, FrontMatter};
 use crate::error::{Error, Result};

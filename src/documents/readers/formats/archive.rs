@@ -5,8 +5,7 @@ use std::io::{self, Cursor, Read};
 use zip::ZipArchive;
 use zip::result::ZipError;
 
-use super::damaged;
-use crate::readers::child::Refusal;
+use crate::readers::refusal::{Refusal, damaged};
 
 /// The start of a compound file, which is no archive: it holds a locked Office file, or one of the formats before 2007.
 pub(super) const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";

@@ -4,9 +4,9 @@ use std::io::Cursor;
 
 use rbook::Epub;
 
-use super::{archive, damaged, html};
+use super::{archive, html};
 use crate::chunks::Document;
-use crate::readers::child::Refusal;
+use crate::readers::refusal::{Refusal, damaged};
 
 const FORMAT: &str = "an EPUB";
 /// The licences of Adobe, Apple and Readium, for a book whose chapters are encrypted.

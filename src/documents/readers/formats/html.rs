@@ -12,7 +12,7 @@ use regex::bytes::Regex;
 use super::superscripts::Edge;
 use crate::chunks::{Document, Place};
 use crate::files::text::{decode, is_utf8_despite};
-use crate::readers::child::Refusal;
+use crate::readers::refusal::Refusal;
 
 /// Bytes at the start of a file in which it names its encoding.
 const HEAD_BYTES: usize = 4 << 10;

@@ -12,10 +12,8 @@ mod repeats;
 pub(super) mod spreadsheet;
 mod superscripts;
 
-use std::fmt::Display;
-
-use super::child::Refusal;
 use super::kind::ReadFormat;
+use super::refusal::Refusal;
 use crate::chunks::Document;
 
 /// Titles that programs give to a document whose author has given none.
@@ -57,9 +55,4 @@ pub(super) fn read(
             || FILE_ENDINGS.iter().any(|ending| title.ends_with(ending))
     });
     Ok(document)
-}
-
-fn damaged(format: &str, error: impl Display) -> Refusal {
-    let cause = error.to_string().replace(char::is_control, " ");
-    Refusal::Other(format!("not {format}, or damaged: {cause:.200}"))
 }

@@ -2,10 +2,9 @@
 
 use serde::Deserialize;
 
-use super::damaged;
 use crate::chunks::{Document, Place};
 use crate::files::text::decode;
-use crate::readers::child::Refusal;
+use crate::readers::refusal::{Refusal, damaged};
 
 const FORMAT: &str = "a notebook of format 4";
 /// Bytes of an output that are kept. Longer ones are logs and data.

@@ -9,8 +9,8 @@ use calamine::{
 };
 
 use super::archive::{self, COMPOUND_FILE};
-use super::{damaged, repeats};
-use crate::readers::child::Refusal;
+use super::repeats;
+use crate::readers::refusal::{Refusal, damaged};
 use crate::readers::sheet::Sheet;
 
 const FORMAT: &str = "a spreadsheet of Excel 2007 or OpenDocument";

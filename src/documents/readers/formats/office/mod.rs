@@ -1,10 +1,11 @@
 //! Word and PowerPoint.
 //!
-//! Owns: the text of a file with its headings and slides. Read `read` first, then `package.rs` for what undoc would pass over.
+//! Owns: the text of a file with its headings and slides. Read `read` first, then `rewrite.rs` for what undoc would pass over.
 
 mod embedded;
 mod numbering;
 mod package;
+mod rewrite;
 mod word;
 mod xml;
 
@@ -12,9 +13,9 @@ use undoc::model::{Block, Cell, Paragraph, RevisionType};
 use undoc::{Error, FormatType};
 
 use super::archive::{self, COMPOUND_FILE};
-use super::{damaged, superscripts};
+use super::superscripts;
 use crate::chunks::{Document, Place};
-use crate::readers::child::Refusal;
+use crate::readers::refusal::{Refusal, damaged};
 
 const FORMAT: &str = "a file of Word or PowerPoint";
 
@@ -23,8 +24,8 @@ pub(super) fn read(bytes: &[u8]) -> Result<Document, Refusal> {
     let mut simplified = None;
     if !bytes.starts_with(COMPOUND_FILE) {
         archive::check(bytes, FORMAT)?;
-        let plain = package::without_cdata(bytes);
-        simplified = package::simplify(plain.as_deref().unwrap_or(bytes), &mut document.notes);
+        let plain = rewrite::without_cdata(bytes);
+        simplified = rewrite::simplify(plain.as_deref().unwrap_or(bytes), &mut document.notes);
         simplified = simplified.or(plain);
     }
     let file =

@@ -1,4 +1,4 @@
-//! Rewrites an Office file so that undoc finds all that a reader sees.
+//! The parts of an Office file, and the links between them.
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read, Write};
@@ -6,20 +6,12 @@ use std::io::{Cursor, Read, Write};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipArchive, ZipWriter};
 
-use super::numbering::ParagraphCounter;
-use super::{word, xml};
+use super::xml;
 use crate::files::text::decode;
 use crate::readers::formats::archive;
 
 /// The only name under which undoc looks for the text of a Word file.
-const MAIN_PART: &str = "word/document.xml";
-/// The beginnings of the names of the other parts with text.
-const SIDE_PARTS: [&str; 4] = [
-    "word/endnotes",
-    "word/footer",
-    "word/footnotes",
-    "word/header",
-];
+pub(super) const MAIN_PART: &str = "word/document.xml";
 
 /// The parts of a file.
 pub(super) struct Package<'a>(ZipArchive<Cursor<&'a [u8]>>);
@@ -32,7 +24,7 @@ pub(super) struct Relationship {
     pub(super) target: String,
 }
 
-fn relationships_name(part: &str) -> String {
+pub(super) fn relationships_name(part: &str) -> String {
     let name_start = part.rfind('/').map_or(0, |slash| slash + 1);
     format!("{}_rels/{}.rels", &part[..name_start], &part[name_start..])
 }
@@ -55,14 +47,18 @@ fn resolve(part: &str, target: &str) -> String {
     names.join("/")
 }
 
-impl Package<'_> {
+impl<'a> Package<'a> {
+    pub(super) fn open(bytes: &'a [u8]) -> Option<Self> {
+        ZipArchive::new(Cursor::new(bytes)).ok().map(Self)
+    }
+
     pub(super) fn bytes(&mut self, part: &str) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
         self.0.by_name(part).ok()?.read_to_end(&mut bytes).ok()?;
         Some(bytes)
     }
 
-    fn text(&mut self, part: &str) -> Option<String> {
+    pub(super) fn text(&mut self, part: &str) -> Option<String> {
         decode(&self.bytes(part)?, None).ok()
     }
 
@@ -92,62 +88,11 @@ impl Package<'_> {
         })
     }
 
-    fn names(&self) -> Vec<String> {
+    pub(super) fn names(&self) -> Vec<String> {
         self.0.file_names().flatten().map(String::from).collect()
     }
 
-    fn simplified_word_parts(
-        &mut self,
-        main_part: &str,
-        notes: &mut Vec<String>,
-    ) -> BTreeMap<String, String> {
-        let definitions = ["word/numbering.xml", "word/styles.xml"]
-            .map(|part| self.text(part).unwrap_or_default());
-        let mut numbering = ParagraphCounter::new(&definitions[0], &definitions[1]);
-        let mut parts = BTreeMap::new();
-        let mut names = self.names();
-        names.retain(|name| SIDE_PARTS.iter().any(|start| name.starts_with(start)));
-        for name in [main_part.to_owned()].into_iter().chain(names) {
-            let Some(text) = self.text(&name) else {
-                continue;
-            };
-            let simplified = word::simplify(&text, (self, &name), &mut numbering, notes);
-            if name == main_part && name != MAIN_PART {
-                parts.insert(MAIN_PART.to_owned(), simplified.unwrap_or(text));
-                let links = self.text(&relationships_name(&name));
-                parts.extend(links.map(|links| (relationships_name(MAIN_PART), links)));
-            } else {
-                parts.extend(
-                    simplified
-                        .filter(|simplified| *simplified != text)
-                        .map(|simplified| (name, simplified)),
-                );
-            }
-        }
-        parts
-    }
-
-    fn simplified_slides(&mut self) -> BTreeMap<String, String> {
-        let mut parts = BTreeMap::new();
-        for name in self
-            .names()
-            .into_iter()
-            .filter(|name| name.starts_with("ppt/slides/slide"))
-        {
-            let links = self.relationships(&name).into_iter();
-            let diagrams = links.filter(|link| link.kind == "diagramData");
-            let texts = Vec::from_iter(diagrams.flat_map(|link| self.diagram_texts(&link.target)));
-            if !texts.is_empty()
-                && let Some(slide) = self.text(&name)
-            {
-                let end = "</p:spTree>";
-                parts.insert(name, slide.replacen(end, &(xml::shape(&texts) + end), 1));
-            }
-        }
-        parts
-    }
-
-    fn with_parts(mut self, parts: BTreeMap<String, String>) -> Option<Vec<u8>> {
+    pub(super) fn with_parts(mut self, parts: BTreeMap<String, String>) -> Option<Vec<u8>> {
         let mut file = ZipWriter::new(Cursor::new(Vec::new()));
         for name in self
             .names()
@@ -166,47 +111,10 @@ impl Package<'_> {
     }
 }
 
-/// Returns the file with plain text in place of CDATA sections, which template engines write and undoc drops. `None` if it has none.
-pub(super) fn without_cdata(bytes: &[u8]) -> Option<Vec<u8>> {
-    let mut package = Package(ZipArchive::new(Cursor::new(bytes)).ok()?);
-    let mut parts = BTreeMap::new();
-    for name in package.names() {
-        if name.ends_with(".xml")
-            && let Some(text) = package.text(&name)
-            && let Some(plain_text) = xml::without_cdata(&text)
-        {
-            parts.insert(name, plain_text);
-        }
-    }
-    if parts.is_empty() {
-        return None;
-    }
-    package.with_parts(parts)
-}
-
-/// Returns the rewritten file, and adds notes on what is lost even so. `None` if the file needs no change, or is damaged, which undoc tells.
-pub(super) fn simplify(bytes: &[u8], notes: &mut Vec<String>) -> Option<Vec<u8>> {
-    let mut package = Package(ZipArchive::new(Cursor::new(bytes)).ok()?);
-    let main_link = package
-        .relationships("")
-        .into_iter()
-        .find(|link| link.kind == "officeDocument");
-    let main_part = main_link.map_or(MAIN_PART.to_owned(), |link| link.target);
-    let parts = if main_part.starts_with("ppt/") {
-        package.simplified_slides()
-    } else {
-        package.simplified_word_parts(&main_part, notes)
-    };
-    if parts.is_empty() {
-        return None;
-    }
-    package.with_parts(parts)
-}
-
 /// The paragraphs of a Word file within another, without their structure.
 pub(super) fn plain_paragraphs(bytes: &[u8]) -> Option<Vec<String>> {
     archive::check(bytes, "a file of Word").ok()?;
-    let text = Package(ZipArchive::new(Cursor::new(bytes)).ok()?).text(MAIN_PART)?;
+    let text = Package::open(bytes)?.text(MAIN_PART)?;
     let text = xml::without_cdata(&text).unwrap_or(text);
     Some(xml::texts(&text, "w:t", |name| name == "w:p"))
 }

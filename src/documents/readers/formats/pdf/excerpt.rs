@@ -4,12 +4,12 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 use std::iter::successors;
 
 use unpdf::parser::raw::{PdfDict, PdfObject, PdfStream, RawDocument, stream};
 
 use super::streams::{with_reversed_ligatures, without_overprints};
+use super::syntax::{push_name, push_string};
 
 /// The number and the generation of an object.
 pub(super) type ObjectId = (u32, u16);
@@ -114,26 +114,6 @@ fn inherits(pdf: &RawDocument, page: &PdfDict) -> bool {
 
 fn has_name(dict: &PdfDict, key: &[u8], name: &[u8]) -> bool {
     dict.get(key).and_then(PdfObject::as_name) == Some(name)
-}
-
-pub(super) fn push_string(text: &mut String, bytes: &[u8]) {
-    text.push('<');
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text.push_str("> ");
-}
-
-pub(super) fn push_name(text: &mut String, name: &[u8]) {
-    text.push('/');
-    for byte in name {
-        if byte.is_ascii_alphanumeric() {
-            text.push(char::from(*byte));
-        } else {
-            let _ = write!(text, "#{byte:02x}");
-        }
-    }
-    text.push(' ');
 }
 
 impl<'a> Excerpt<'a> {

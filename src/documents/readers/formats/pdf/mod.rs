@@ -8,6 +8,7 @@ mod headings;
 mod hyphens;
 mod letters;
 mod streams;
+mod syntax;
 
 use unpdf::parser::raw::RawDocument;
 use unpdf::{Block, ErrorKind, InlineContent, Page, Paragraph, ParseOptions};
@@ -15,9 +16,9 @@ use unpdf::{Block, ErrorKind, InlineContent, Page, Paragraph, ParseOptions};
 use self::headings::Headings;
 use self::hyphens::Vocabulary;
 use self::letters::as_typed;
-use super::{damaged, superscripts};
+use super::superscripts;
 use crate::chunks::{Document, Place};
-use crate::readers::child::Refusal;
+use crate::readers::refusal::{Refusal, damaged};
 
 /// Pages that are parsed together. Each excerpt decodes its fonts again.
 const PAGES_PER_EXCERPT: usize = 32;

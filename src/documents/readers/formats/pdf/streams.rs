@@ -9,7 +9,7 @@ use unpdf::parser::bidi::contains_rtl;
 use unpdf::parser::raw::content::parse_content_stream;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::excerpt::{push_name, push_string};
+use super::syntax::{push_name, push_string};
 
 /// The distance, in sizes of the type, within which a text lies upon another. The narrowest letters are twice as wide.
 const OVERPRINT_DISTANCE_MAX: f32 = 0.08;
