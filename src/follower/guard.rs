@@ -4,7 +4,7 @@
 //! table. An event trigger withdraws the publication within that migration. Since the trigger may be missing, the publications are also
 //! watched beside all other work, whatever the state of the server and of the copies.
 
-use super::Follower;
+use super::follower::Follower;
 use super::postgres::{
     Backend, Lookout, Publication, create_trigger_sql, drop_trigger_sql, publish_generated_sql,
 };

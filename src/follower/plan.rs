@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::FollowArgs;
+use super::arguments::FollowArgs;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 

@@ -1,8 +1,8 @@
 //! Leaves the database alone while a table cannot be followed. Only a new copy can follow such a time, so the publication and the slot
 //! are of no use, and the slot would fill the disk.
 
-use super::Follower;
 use super::cursor::{Cursor, State};
+use super::follower::Follower;
 use super::guard::remove_trigger;
 use super::postgres::{Database, Table};
 use super::replica::Replicas;

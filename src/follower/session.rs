@@ -8,11 +8,14 @@ use serde_json::Value;
 
 use super::changes::{Batch, Field, Key, Row, Size};
 use super::cursor::{Cursor, Shape, State};
+use super::follower::Follower;
 use super::guard::giving_way;
 use super::mapping::ColumnMap;
-use super::postgres::{Connection, Database, SlotStatus, Table, data_row};
-use super::replica::Replica;
-use super::{Follower, body, notes};
+use super::postgres::{
+    Connection, Database, SlotStatus, Snapshot, Table, data_row, identify_system,
+};
+use super::replica::{Replica, Replicas};
+use super::{body, notes};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::types::Clock;
@@ -38,7 +41,41 @@ pub(super) struct Source<'a> {
     pub(super) status: SlotStatus,
 }
 
-impl Source<'_> {
+impl<'a> Source<'a> {
+    pub(super) async fn read(
+        follower: &'a Follower<'a>,
+        mut database: Database<'a>,
+    ) -> Result<Self> {
+        let status = observe(follower, &mut database).await?;
+        let charset = follower.charset(&mut database).await?;
+        let table = database.describe().await?;
+        let mapping = follower.map(&table, charset)?;
+        let system = identify_system(database.address).await?;
+        Ok(Self {
+            follower,
+            database,
+            system,
+            table,
+            mapping,
+            status,
+        })
+    }
+
+    /// Takes a snapshot in which the table is as it was described. After a rewrite, an older snapshot would find it empty.
+    pub(super) async fn snapshot(&mut self, slot: &str, is_temporary: bool) -> Result<Snapshot> {
+        let mut snapshot = Snapshot::connect(self.database.address).await?;
+        let backend = snapshot.backend.clone();
+        let taking = snapshot.take(slot, is_temporary, &self.table);
+        let taking = giving_way(self.follower, &backend, "the snapshot of the table", taking);
+        patiently(self.follower, &mut self.database, taking).await?;
+        if self.database.describe().await? != self.table {
+            return Err(Error::unavailable(
+                "the table was altered while its snapshot was taken",
+            ));
+        }
+        Ok(snapshot)
+    }
+
     pub(super) fn shape(&self) -> Shape {
         Shape::of(&self.system, &self.table, &self.mapping)
     }
@@ -95,6 +132,28 @@ pub(super) async fn patiently<T>(
         }
         observe(follower, database).await?;
     }
+}
+
+/// Deletes the other copies, except one that the alias stands for.
+pub(super) async fn discard_unserved(
+    follower: &Follower<'_>,
+    replicas: &mut Replicas<'_>,
+) -> Result<()> {
+    let served = replicas.served.clone();
+    let unserved = Vec::from_iter(
+        replicas
+            .all
+            .extract_if(.., |replica| served.as_ref() != Some(replica.name())),
+    );
+    for replica in unserved {
+        if !replica.discard().await? {
+            follower.say(format_args!(
+                "keeping the old copy `{}`, since it has snapshots",
+                replica.name()
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The next row of a query for the columns of a mapping.

@@ -5,8 +5,9 @@ use serde_json::{Map, Value, json};
 
 use super::analysis::Samples;
 use super::cursor::Cursor;
+use super::follower::Follower;
+use super::options;
 use super::replica::{Replica, Replicas};
-use super::{Follower, options};
 use crate::error::{ErrorKind, Result};
 
 async fn create(

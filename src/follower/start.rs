@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::analysis::Samples;
 use super::cursor::{Cursor, State};
+use super::follower::Follower;
 use super::guard::{giving_way, install_trigger};
-use super::postgres::{Database, Snapshot, identify_system};
+use super::postgres::{Database, Snapshot};
 use super::replica::{Replica, Replicas};
-use super::session::{Session, Source, observe, patiently};
-use super::{Follower, options, refusal, settings};
+use super::session::{Session, Source, discard_unserved, observe, patiently};
+use super::{options, refusal, settings};
 use crate::error::{Error, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::types::Clock;
@@ -17,25 +18,6 @@ use crate::types::Clock;
 const STANDBY_MS: u64 = 500;
 
 impl<'a> Source<'a> {
-    pub(super) async fn read(
-        follower: &'a Follower<'a>,
-        mut database: Database<'a>,
-    ) -> Result<Self> {
-        let status = observe(follower, &mut database).await?;
-        let charset = follower.charset(&mut database).await?;
-        let table = database.describe().await?;
-        let mapping = follower.map(&table, charset)?;
-        let system = identify_system(database.address).await?;
-        Ok(Self {
-            follower,
-            database,
-            system,
-            table,
-            mapping,
-            status,
-        })
-    }
-
     fn new_cursor(&self) -> Cursor {
         Cursor {
             database: self.database.address.database.clone(),
@@ -63,21 +45,6 @@ impl<'a> Source<'a> {
                 .difference(&self.shape())
                 .or(self.status.gap_after(cursor.lsn)),
         })
-    }
-
-    /// Takes a snapshot in which the table is as it was described. After a rewrite, an older snapshot would find it empty.
-    pub(super) async fn snapshot(&mut self, slot: &str, is_temporary: bool) -> Result<Snapshot> {
-        let mut snapshot = Snapshot::connect(self.database.address).await?;
-        let backend = snapshot.backend.clone();
-        let taking = snapshot.take(slot, is_temporary, &self.table);
-        let taking = giving_way(self.follower, &backend, "the snapshot of the table", taking);
-        patiently(self.follower, &mut self.database, taking).await?;
-        if self.database.describe().await? != self.table {
-            return Err(Error::unavailable(
-                "the table was altered while its snapshot was taken",
-            ));
-        }
-        Ok(snapshot)
     }
 
     /// Makes an empty namespace beside the others, and a new slot. The namespace comes first, so that a refusal by the server leaves
@@ -236,26 +203,4 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
     let lacks_quotas = patiently(follower, &mut session.source.database, handover).await?;
     replicas.serve(session.replica.name(), lacks_quotas).await?;
     Box::pin(session.stream(&mut replicas)).await
-}
-
-/// Deletes the other copies, except one that the alias stands for.
-pub(super) async fn discard_unserved(
-    follower: &Follower<'_>,
-    replicas: &mut Replicas<'_>,
-) -> Result<()> {
-    let served = replicas.served.clone();
-    let unserved = Vec::from_iter(
-        replicas
-            .all
-            .extract_if(.., |replica| served.as_ref() != Some(replica.name())),
-    );
-    for replica in unserved {
-        if !replica.discard().await? {
-            follower.say(format_args!(
-                "keeping the old copy `{}`, since it has snapshots",
-                replica.name()
-            ));
-        }
-    }
-    Ok(())
 }

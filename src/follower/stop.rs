@@ -1,7 +1,7 @@
 //! `--stop`: ends the following, so that the database keeps no WAL for it.
 
-use super::Follower;
 use super::cursor::{Cursor, State};
+use super::follower::Follower;
 use super::guard::remove_trigger;
 use super::replica::{Replica, Replicas};
 use crate::error::{Code, Error, Result};

@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::body;
 use super::changes::{Batch, Change, Field, Key, Row, Size};
 use super::copy::ChangedKeys;
 use super::cursor::{Cursor, State};
+use super::follower::Follower;
 use super::guard::giving_way;
 use super::postgres::Snapshot;
 use super::replica::{Replica, Replicas};
 use super::session::{LOOKUP_ROWS, Source, next_row, observe};
-use super::{Follower, body};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::types::position::Lsn;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use bytes::{Buf, Bytes, BytesMut};
 use postgres_protocol::message::frontend;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::messages::{Cell, data_row};
@@ -12,6 +13,8 @@ use crate::runtime::clock::within_ms;
 
 /// The silence after which a database counts as gone, milliseconds. A new slot waits for all open transactions.
 const SILENCE_MS_MAX: u64 = 600_000;
+/// The wait for an answer, milliseconds. It is longer than the wait for a lock.
+const ANSWER_MS_MAX: u64 = 45_000;
 const READ_BYTES: usize = 64 << 10;
 /// The tag and the length of a message.
 const HEAD_BYTES: usize = 5;
@@ -167,4 +170,17 @@ impl Connection {
         }
         Ok(values)
     }
+}
+
+/// Runs statements whose last row has JSON. No row, or an empty value, is null.
+pub(super) async fn ask<T: DeserializeOwned>(connection: &mut Connection, sql: &str) -> Result<T> {
+    let row = within_ms(ANSWER_MS_MAX, connection.run(sql)).await;
+    let row = row.ok_or_else(|| Error::unavailable("no response from PostgreSQL"))??;
+    let text = row
+        .first()
+        .filter(|text| !text.is_empty())
+        .map_or("null", String::as_str);
+    serde_json::from_str(text).map_err(|error| {
+        Error::internal("cannot read the catalog of PostgreSQL").with_source(error)
+    })
 }

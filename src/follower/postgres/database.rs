@@ -5,17 +5,14 @@ use serde::de::DeserializeOwned;
 
 use super::address::Address;
 use super::charset::{CHARACTERS_SQL, Charset, UNCHECKED_NAMES_SQL};
-use super::connection::{Connection, quote_name, quote_text};
+use super::connection::{Connection, ask, quote_name, quote_text};
 use super::lookout::{Backend, publish_generated_sql, transactions_sql};
 use super::settings::{includes_follower, publication_change, qualify_table, with_role_path};
 use super::table::{Column, DESCRIPTION_SQL, Table};
 use crate::error::{Error, Result};
-use crate::runtime::clock::within_ms;
 use crate::types::position::Lsn;
 
 const VERSION_MIN: u32 = 150_000;
-/// The wait for an answer, milliseconds. It is longer than the wait for a lock.
-const ANSWER_MS_MAX: u64 = 45_000;
 /// A follower that is frozen loses its connection after `idle_session_timeout`, and so lets another take over.
 const SESSION_SQL: &str = "SET lock_timeout = '30s'; SET idle_session_timeout = '60s'; SET plan_cache_mode = force_generic_plan";
 
@@ -75,19 +72,6 @@ impl SlotStatus {
             Some(_) => None,
         }
     }
-}
-
-/// Runs statements whose last row has JSON. No row, or an empty value, is null.
-pub(super) async fn ask<T: DeserializeOwned>(connection: &mut Connection, sql: &str) -> Result<T> {
-    let row = within_ms(ANSWER_MS_MAX, connection.run(sql)).await;
-    let row = row.ok_or_else(|| Error::unavailable("no response from PostgreSQL"))??;
-    let text = row
-        .first()
-        .filter(|text| !text.is_empty())
-        .map_or("null", String::as_str);
-    serde_json::from_str(text).map_err(|error| {
-        Error::internal("cannot read the catalog of PostgreSQL").with_source(error)
-    })
 }
 
 pub(crate) struct Database<'a> {

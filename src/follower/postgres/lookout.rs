@@ -6,13 +6,15 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 
 use super::address::Address;
-use super::connection::{Connection, quote_text};
-use super::database::ask;
+use super::connection::{Connection, ask, quote_text};
 use super::settings::publication_change;
-use super::trigger::HARMFUL_SQL;
 use crate::error::Result;
 
 const SESSION_SQL: &str = "SET lock_timeout = '1s'; SET idle_session_timeout = '60s'; SET plan_cache_mode = force_generic_plan";
+
+/// Selects the publications among `$1` that forbid `UPDATE` and `DELETE` with any options. PostgreSQL demands a replica identity of each
+/// logged table that holds rows, and no virtual column in that identity.
+pub(super) const HARMFUL_SQL: &str = include_str!("harmful.sql");
 
 /// The process of PostgreSQL that serves a connection. After a restart its number alone may be that of an application's.
 #[derive(Debug, Clone, Default, Deserialize)]

@@ -5,13 +5,9 @@
 
 use serde::Deserialize;
 
-use super::lookout::Lookout;
+use super::lookout::{HARMFUL_SQL, Lookout};
 use super::settings::publication_change;
 use crate::error::Result;
-
-/// Selects the publications among `$1` that forbid `UPDATE` and `DELETE` with any options. PostgreSQL demands a replica identity of each
-/// logged table that holds rows, and no virtual column in that identity.
-pub(super) const HARMFUL_SQL: &str = include_str!("harmful.sql");
 
 #[derive(Debug, Clone, Copy, Deserialize)]
 pub(crate) struct TriggerStatus {
