@@ -11,7 +11,7 @@ use super::decoder::{Decoder, Event};
 use super::guard::giving_way;
 use super::mapping::ColumnMap;
 use super::postgres::{Connection, Snapshot, Stream, Table};
-use super::session::{LOOKUP_ROWS, Session, Source, next_row, observe, patiently};
+use super::session::{LOOKUP_ROWS, Session, Source, next_row, observe, observing_slot};
 use crate::error::Result;
 use crate::runtime::clock::within_ms;
 use crate::types::Clock;
@@ -124,7 +124,7 @@ impl Session<'_> {
             mapping,
             ..
         } = &mut self.source;
-        patiently(
+        observing_slot(
             follower,
             database,
             fill(batch, &mut snapshot.connection, mapping, limit),

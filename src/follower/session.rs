@@ -67,7 +67,7 @@ impl<'a> Source<'a> {
         let backend = snapshot.backend.clone();
         let taking = snapshot.take(slot, is_temporary, &self.table);
         let taking = giving_way(self.follower, &backend, "the snapshot of the table", taking);
-        patiently(self.follower, &mut self.database, taking).await?;
+        observing_slot(self.follower, &mut self.database, taking).await?;
         if self.database.describe().await? != self.table {
             return Err(Error::unavailable(
                 "the table was altered while its snapshot was taken",
@@ -119,8 +119,8 @@ pub(super) async fn observe(
     Ok(status)
 }
 
-/// Awaits work that may take long.
-pub(super) async fn patiently<T>(
+/// Awaits work that may take long, and polls the slot meanwhile.
+pub(super) async fn observing_slot<T>(
     follower: &Follower<'_>,
     database: &mut Database<'_>,
     work: impl Future<Output = Result<T>> + Send,
@@ -267,7 +267,7 @@ impl Session<'_> {
                 .cloned()
                 .or(self.cursor.last_set_aside.take());
             let long_texts = self.replica.long_filterable_texts(mapping, batch);
-            let long_texts = patiently(follower, database, long_texts).await?;
+            let long_texts = observing_slot(follower, database, long_texts).await?;
             // The notes come first: if the response to the write is lost, no follower sees these rows again.
             for row in &batch.set_aside[n_told_rows..] {
                 follower.say(format_args!("set aside the row {row}"));
@@ -292,7 +292,7 @@ impl Session<'_> {
             }
             let fields = body::encode(mapping, batch, &long_texts);
             let began_ms = follower.clock.monotonic_ms();
-            let Err(error) = patiently(
+            let Err(error) = observing_slot(
                 follower,
                 database,
                 self.replica.commit(&fields, &self.cursor),

@@ -8,7 +8,7 @@ use super::follower::Follower;
 use super::guard::{giving_way, install_trigger};
 use super::postgres::{Database, Snapshot};
 use super::replica::{Replica, Replicas};
-use super::session::{Session, Source, discard_unserved, observe, patiently};
+use super::session::{Session, Source, discard_unserved, observe, observing_slot};
 use super::{options, refusal, settings};
 use crate::error::{Error, Result};
 use crate::runtime::clock::sleep_ms;
@@ -200,7 +200,7 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
         }
     };
     let handover = settings::hand_over(follower, &replicas, &session.replica);
-    let lacks_quotas = patiently(follower, &mut session.source.database, handover).await?;
+    let lacks_quotas = observing_slot(follower, &mut session.source.database, handover).await?;
     replicas.serve(session.replica.name(), lacks_quotas).await?;
     Box::pin(session.stream(&mut replicas)).await
 }
