@@ -1,12 +1,13 @@
 //! The settings sections for authentication, TLS, quotas and usage.
 
 use serde::Serialize;
+use smart_default::SmartDefault;
 
 use super::values::{KeyDigest, Price};
 use crate::types::quota::Tier;
 
 /// `[auth]`: API keys.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
 pub struct AuthSettings {
     /// SHA-256 of each operator key. Default none.
     pub key_digests: Vec<KeyDigest>,
@@ -14,21 +15,12 @@ pub struct AuthSettings {
     /// keys needs no setup, and is restricted to a loopback address.
     pub required: bool,
     /// Interval between reads of the access log, milliseconds. Default 1 s: one GET each, and revocations apply quickly.
+    #[default(1_000)]
     pub refresh_ms: u64,
 }
 
-impl Default for AuthSettings {
-    fn default() -> Self {
-        Self {
-            key_digests: Vec::new(),
-            required: false,
-            refresh_ms: 1_000,
-        }
-    }
-}
-
 /// `[jwt]`: JSON Web Tokens.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
 pub struct JwtSettings {
     /// File or URL of the JSON Web Key Set. Default none: no token is accepted.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,10 +36,13 @@ pub struct JwtSettings {
     /// Further accepted audiences. Default none.
     pub other_audiences: Vec<String>,
     /// The claim that names the audience. Default `aud`; Cognito's access tokens have `client_id` instead.
+    #[default("aud")]
     pub audience_claim: String,
     /// Tolerated clock skew, seconds. Default 60.
+    #[default(60)]
     pub leeway_secs: u64,
     /// The claim that lists scopes. Default `scope`, as in RFC 9068.
+    #[default("scope")]
     pub scope_claim: String,
     /// Rules `value=role:namespaces` for the values of that claim. Default none: the values are scopes themselves.
     pub scope_map: Vec<String>,
@@ -57,26 +52,8 @@ pub struct JwtSettings {
     /// Whether a token without a filter is refused. Default no: a filter leaves a token only the role `read`.
     pub require_filter: bool,
     /// Interval between reads of the key set, seconds. Default 300; an unknown key id causes an earlier one.
+    #[default(300)]
     pub refresh_secs: u64,
-}
-
-impl Default for JwtSettings {
-    fn default() -> Self {
-        Self {
-            jwks: None,
-            issuer: None,
-            audience: None,
-            other_issuers: Vec::new(),
-            other_audiences: Vec::new(),
-            audience_claim: "aud".to_owned(),
-            leeway_secs: 60,
-            scope_claim: "scope".to_owned(),
-            scope_map: Vec::new(),
-            filter: None,
-            require_filter: false,
-            refresh_secs: 300,
-        }
-    }
 }
 
 /// `[tls]`: HTTPS. All files are PEM.
@@ -103,9 +80,10 @@ pub struct QuotaSettings {
 }
 
 /// `[usage]`: usage metering. Prices are in any one currency, and default to 0.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
 pub struct UsageSettings {
     /// Interval between writes of the counters, seconds; 0 turns metering off. Default 30: a crash loses as much.
+    #[default(30)]
     pub flush_secs: u64,
     /// Price of a million GET requests.
     pub read_price: Price,
@@ -115,17 +93,4 @@ pub struct UsageSettings {
     pub transfer_price: Price,
     /// Price of a GiB stored for a month.
     pub storage_price: Price,
-}
-
-impl Default for UsageSettings {
-    fn default() -> Self {
-        let zero_price = Price::default();
-        Self {
-            flush_secs: 30,
-            read_price: zero_price,
-            write_price: zero_price,
-            transfer_price: zero_price,
-            storage_price: zero_price,
-        }
-    }
 }

@@ -1,24 +1,17 @@
 //! The settings of customer-managed keys.
 
 use serde::Serialize;
+use smart_default::SmartDefault;
 
 /// `[encryption]`: the keys under which the store may encrypt a namespace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
 pub struct EncryptionSettings {
     /// Rules such as `acme-*=arn:aws:kms:eu-central-1:111122223333:key/*`. Default none: the server's credentials may reach other
     /// tenants' keys.
     pub allowed_keys: Vec<String>,
     /// Time for which a key that has worked is trusted, milliseconds. Default 60 s: one call to the key service a minute.
+    #[default(60_000)]
     pub recheck_ms: u64,
-}
-
-impl Default for EncryptionSettings {
-    fn default() -> Self {
-        Self {
-            allowed_keys: Vec::new(),
-            recheck_ms: 60_000,
-        }
-    }
 }
 
 /// Adds a message for each rule that is not `NAMESPACES=KEYS`.

@@ -1,14 +1,16 @@
 //! The settings for working with the other servers of a bucket.
 
 use serde::Serialize;
+use smart_default::SmartDefault;
 
 use super::values::{RawValue, Value};
 use crate::types::role::ServerRole;
 
 /// `[fleet]`: the servers of one bucket.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
 pub struct FleetSettings {
     /// Whether the server announces itself and calls the others. Default yes: otherwise writers of one namespace may starve.
+    #[default(true)]
     pub enabled: bool,
     /// The role. Default `all`.
     pub role: ServerRole,
@@ -17,17 +19,6 @@ pub struct FleetSettings {
     pub advertise_host: Option<String>,
     /// The port at which they reach it. Default 0: that of `server.listen`.
     pub advertise_port: u16,
-}
-
-impl Default for FleetSettings {
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            role: ServerRole::All,
-            advertise_host: None,
-            advertise_port: 0,
-        }
-    }
 }
 
 impl Value for ServerRole {

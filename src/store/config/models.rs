@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
+use smart_default::SmartDefault;
 use url::{Host, Url};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -86,11 +87,12 @@ impl Value for PoolingMode {
 }
 
 /// An entry of `[[models]]`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
 pub struct ModelSettings {
     /// The name in schemas and queries.
     pub name: String,
     /// The provider's API. Default `openai`.
+    #[default(ModelApi::Openai)]
     pub api: ModelApi,
     /// The base URL of that API. For a local model, that of the hub; default Hugging Face.
     pub url: String,
@@ -114,60 +116,37 @@ pub struct ModelSettings {
     pub revision: Option<String>,
     /// Length at which a text is cut, its prefix included, bytes. Default 8 KiB: no token is shorter than a byte, so this fits a
     /// context of 8,192 tokens.
+    #[default(8 << 10)]
     pub max_text_bytes: u64,
     /// Maximum texts of one call. Default 96, Cohere's limit.
+    #[default(96)]
     pub max_batch_texts: usize,
     /// Maximum size of the texts of one call, bytes. Default 256 KiB, below OpenAI's limit of tokens.
+    #[default(256 << 10)]
     pub max_batch_bytes: u64,
     /// Maximum calls in flight. Default 8.
+    #[default(8)]
     pub max_concurrent: usize,
     /// Time limit of one call, and of the wait for its turn, milliseconds. Default 15 s.
+    #[default(15_000)]
     pub request_timeout_ms: u64,
     /// Maximum attempts at one call. Default 4.
+    #[default(4)]
     pub retry_max_tries: u32,
     /// Time after which no further attempt starts, milliseconds. Default 20 s: clients give up after a minute.
+    #[default(20_000)]
     pub retry_budget_ms: u64,
     /// The folder of a local model. Default: it is downloaded.
     pub path: Option<String>,
     /// The ONNX file of a local model, within its folder. Default `onnx/model.onnx`, or else `model.onnx`.
     pub file: Option<String>,
     /// The pooling of a local model.
+    #[default(PoolingMode::Auto)]
     pub pooling: PoolingMode,
     /// Tokens at which a local model cuts a text. Default 0: as its files say.
     pub max_tokens: u32,
     /// The folder that keeps downloads. Default: `elacsym/models` in the user's cache folder.
     pub download_dir: Option<String>,
-}
-
-impl Default for ModelSettings {
-    fn default() -> Self {
-        Self {
-            name: String::new(),
-            api: ModelApi::Openai,
-            url: String::new(),
-            model: None,
-            api_key_env: None,
-            api_key: None,
-            allow_http: false,
-            dims: 0,
-            min_dims: 0,
-            query_prefix: None,
-            document_prefix: None,
-            revision: None,
-            max_text_bytes: 8 << 10,
-            max_batch_texts: 96,
-            max_batch_bytes: 256 << 10,
-            max_concurrent: 8,
-            request_timeout_ms: 15_000,
-            retry_max_tries: 4,
-            retry_budget_ms: 20_000,
-            path: None,
-            file: None,
-            pooling: PoolingMode::Auto,
-            max_tokens: 0,
-            download_dir: None,
-        }
-    }
 }
 
 type Setter = fn(&mut ModelSettings, &RawValue) -> Result<(), TypeMismatch>;

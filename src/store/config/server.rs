@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::Serialize;
+use smart_default::SmartDefault;
 
 use super::values::{ConsoleMode, RawValue, Value};
 use crate::types::limits;
@@ -10,32 +11,41 @@ use crate::types::limits;
 const DEFAULT_GRPC_PORT: u16 = 50_051;
 
 /// `[server]`: the protocols, and the limits of their requests.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
 pub struct ServerSettings {
     /// Address and port. Default 127.0.0.1:3000: not exposed to the network.
+    #[default(SocketAddr::from((Ipv4Addr::LOCALHOST, 3_000)))]
     pub listen: SocketAddr,
     /// Whether the process may be frozen or killed between requests, and leaves background work to `elacsym maintain`. Default no.
     pub scale_to_zero: bool,
     /// Maximum request body size, bytes, both as sent and decoded. Default: the hard limit, which it may not exceed.
+    #[default(limits::REQUEST_BODY_BYTES_MAX as u64)]
     pub max_body_bytes: u64,
     /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 0: a share of the
     /// memory limit.
     pub max_inflight_body_bytes: u64,
     /// Temporary files of all Parquet and Arrow uploads together, bytes. Default 32 GiB: several of the largest shards that
     /// data sets come in.
+    #[default(32 << 30)]
     pub max_spool_bytes: u64,
     /// Request timeout, milliseconds. Default 60 s: a cold query over a large namespace takes seconds.
+    #[default(60_000)]
     pub request_timeout_ms: u64,
     /// Time to drain in-flight requests at shutdown, milliseconds. Default 20 s: orchestrators kill after 30 s.
+    #[default(20_000)]
     pub shutdown_grace_ms: u64,
     /// Threshold for logging slow requests, milliseconds. Default 500: rare on a warm node.
+    #[default(500)]
     pub slow_request_ms: u64,
     /// Open connections, above which new ones are refused. Default 10,000: each holds a file descriptor and buffers.
+    #[default(10_000)]
     pub max_connections: usize,
     /// Time after which a connection without a running request or response traffic is closed, milliseconds. Default 75 s: above
     /// the 60 s of common load balancers.
+    #[default(75_000)]
     pub idle_timeout_ms: u64,
     /// The web console. Default `on`: it can do nothing that the API does not allow.
+    #[default(ConsoleMode::On)]
     pub console: ConsoleMode,
     /// Origins whose pages may call the API from a browser, or `*`. Default none: only the server's own pages.
     pub allowed_origins: Vec<String>,
@@ -43,50 +53,28 @@ pub struct ServerSettings {
     /// foreign page can make its own through DNS, and no request from a proxy.
     pub allowed_hosts: Vec<String>,
     /// Whether HTTP is served. Default yes.
+    #[default(true)]
     pub http: bool,
     /// The place of gRPC. Default `auto`: further servers on a machine need no second port.
+    #[default(GrpcListen::Auto)]
     pub grpc: GrpcListen,
     /// The tools of assistants. Default `read_only`: a document may talk a model into a write.
+    #[default(McpMode::ReadOnly)]
     pub mcp: McpMode,
     /// The effect of a written text that is too long for a filter. Default `refuse`: one document must not end the filters on its
     /// attribute.
+    #[default(LongText::Refuse)]
     pub long_text: LongText,
     /// Whether `/metrics` is served. Default yes.
+    #[default(true)]
     pub metrics: bool,
     /// Whether `/v1/admin/replication` is served. Default yes.
+    #[default(true)]
     pub replication_status: bool,
     /// Whether `GET /admin/namespaces` returns an object, as in VecStore's guide. Default no: a bare list, as from its server.
     pub vecstore_wrap_list: bool,
     /// The dimensions of VecStore's records. Default 0: those of each namespace's first vector.
     pub vecstore_dimension: usize,
-}
-
-impl Default for ServerSettings {
-    fn default() -> Self {
-        Self {
-            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 3_000)),
-            scale_to_zero: false,
-            max_body_bytes: limits::REQUEST_BODY_BYTES_MAX as u64,
-            max_inflight_body_bytes: 0,
-            max_spool_bytes: 32 << 30,
-            request_timeout_ms: 60_000,
-            shutdown_grace_ms: 20_000,
-            slow_request_ms: 500,
-            max_connections: 10_000,
-            idle_timeout_ms: 75_000,
-            console: ConsoleMode::On,
-            allowed_origins: Vec::new(),
-            allowed_hosts: Vec::new(),
-            http: true,
-            grpc: GrpcListen::Auto,
-            mcp: McpMode::ReadOnly,
-            long_text: LongText::Refuse,
-            metrics: true,
-            replication_status: true,
-            vecstore_wrap_list: false,
-            vecstore_dimension: 0,
-        }
-    }
 }
 
 impl ServerSettings {
