@@ -1,15 +1,17 @@
 //! The settings sections for authentication, TLS, quotas and usage.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 
-use super::values::{KeyDigest, Price};
+use super::values::{KeyDigest, Price, key_digests, tier};
 use crate::types::quota::Tier;
 
 /// `[auth]`: API keys.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct AuthSettings {
     /// SHA-256 of each operator key. Default none.
+    #[serde(deserialize_with = "key_digests")]
     pub key_digests: Vec<KeyDigest>,
     /// Whether a key is required even if the settings name none, so that only stored keys work. Default no: a server without
     /// keys needs no setup, and is restricted to a loopback address.
@@ -20,16 +22,14 @@ pub struct AuthSettings {
 }
 
 /// `[jwt]`: JSON Web Tokens.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct JwtSettings {
     /// File or URL of the JSON Web Key Set. Default none: no token is accepted.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub jwks: Option<String>,
     /// The required `iss`. Default none; needed with `jwks`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
     /// The required `aud`. Default none; needed with `jwks`, since an issuer also signs tokens for other services.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
     /// Further accepted values of `iss`. Default none.
     pub other_issuers: Vec<String>,
@@ -47,7 +47,6 @@ pub struct JwtSettings {
     /// Rules `value=role:namespaces` for the values of that claim. Default none: the values are scopes themselves.
     pub scope_map: Vec<String>,
     /// A filter for every token, as JSON, in which a value `"{claim}"` stands for that claim. Default none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
     /// Whether a token without a filter is refused. Default no: a filter leaves a token only the role `read`.
     pub require_filter: bool,
@@ -57,30 +56,31 @@ pub struct JwtSettings {
 }
 
 /// `[tls]`: HTTPS. All files are PEM.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TlsSettings {
     /// File of the certificate chain. Default none: plain HTTP.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub cert: Option<String>,
     /// File of the private key. Default none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// File of the authorities that must have signed each client's certificate. Default none: clients need none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<String>,
 }
 
 /// `[quota]`: quotas.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct QuotaSettings {
     /// The tier of namespaces, keys and tokens without quotas of their own. Default `enterprise`: unlimited.
+    #[serde(deserialize_with = "tier")]
     pub default_tier: Tier,
     /// The number of servers among which rates and concurrent queries are divided. Default 0: those that are running.
     pub servers: u64,
 }
 
 /// `[usage]`: usage metering. Prices are in any one currency, and default to 0.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct UsageSettings {
     /// Interval between writes of the counters, seconds; 0 turns metering off. Default 30: a crash loses as much.
     #[default(30)]

@@ -2,7 +2,7 @@
 //!
 //! The shares add up to more than the limit, so `runtime/memory_limit.rs` watches the real use.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::Settings;
 use crate::types::limits;
@@ -15,7 +15,8 @@ const SMALL_LIMIT_BYTES: u64 = 4 << 30;
 const TINY_LIMIT_BYTES: u64 = 2 << 30;
 
 /// `[memory]`: the memory of the process.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct MemorySettings {
     /// Limit of a server's resident memory, of which the other budgets are shares, bytes. Default 0: the container's or the machine's.
     pub limit_bytes: u64,

@@ -1,10 +1,11 @@
 //! The settings of customer-managed keys.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 
 /// `[encryption]`: the keys under which the store may encrypt a namespace.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct EncryptionSettings {
     /// Rules such as `acme-*=arn:aws:kms:eu-central-1:111122223333:key/*`. Default none: the server's credentials may reach other
     /// tenants' keys.

@@ -1,13 +1,13 @@
 //! The settings for working with the other servers of a bucket.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 
-use super::values::{RawValue, Value};
 use crate::types::role::ServerRole;
 
 /// `[fleet]`: the servers of one bucket.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct FleetSettings {
     /// Whether the server announces itself and calls the others. Default yes: otherwise writers of one namespace may starve.
     #[default(true)]
@@ -15,17 +15,7 @@ pub struct FleetSettings {
     /// The role. Default `all`.
     pub role: ServerRole,
     /// The name or IP address at which the others reach it. Default none: that of `server.listen`, or else of the default route.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise_host: Option<String>,
     /// The port at which they reach it. Default 0: that of `server.listen`.
     pub advertise_port: u16,
-}
-
-impl Value for ServerRole {
-    const EXPECTED_FORM: &'static str = "`all`, `query` or `indexer`";
-    fn read(value: &RawValue) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|role| value.text() == Some(role.name()))
-    }
 }

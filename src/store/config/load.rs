@@ -6,8 +6,9 @@ use std::mem::discriminant;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use super::input::{self, Input};
+use super::keys::Key;
 use super::source::{Assignment, Origin};
-use super::values::RawValue;
 use super::{LogSettings, ModelSettings, ServerSettings, Settings, keys, models, source, validate};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::types::limits;
@@ -40,23 +41,23 @@ pub fn resolve(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
     flags: &[(String, String)],
 ) -> Result<Settings> {
-    let mut problems = Vec::new();
-    let mut assignments = match file.map(|(path, text)| source::from_file(path, text)) {
-        Some(Ok(assignments)) => assignments,
-        Some(Err(problem)) => {
-            problems.push(problem);
-            Vec::new()
-        }
-        None => Vec::new(),
-    };
     let environment: Vec<_> = environment.into_iter().collect();
-    let rust_log = source::rust_log(&environment);
-    let mut settings = defaults(&environment);
-    assignments.extend(source::from_environment(environment.iter().cloned()));
-    assignments.extend(source::from_flags(flags));
-
-    settings.log.rust_log = rust_log.filter(|_| !assignments.iter().any(sets_log_level));
-    apply_and_validate(settings, &assignments, &environment, problems)
+    let mut problems = Vec::new();
+    let mut assignments = Vec::new();
+    match file.map(|(path, text)| source::from_file(path, text)) {
+        Some(Ok(from_file)) => assignments = from_file,
+        Some(Err(problem)) => problems.push(problem),
+        None => {}
+    }
+    assignments.extend(source::from_environment(&environment, &mut problems));
+    for (name, value) in flags {
+        assignments.push(Assignment::of_text(name, Origin::Flag, value));
+    }
+    let mut settings = apply_and_validate(&assignments, &environment, problems)?;
+    if !assignments.iter().any(sets_log_level) {
+        settings.log.rust_log = source::rust_log(&environment);
+    }
+    Ok(settings)
 }
 
 /// Resolves the settings of an embedded engine from (`section.key`, value) pairs and the cloud providers' variables. The
@@ -66,19 +67,9 @@ pub fn resolve(
 pub fn from_options<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Settings> {
     let assignments: Vec<_> = options
         .into_iter()
-        .map(|(name, value)| Assignment {
-            name: name.to_owned(),
-            origin: Origin::Program,
-            value: RawValue::Untyped(value.to_owned()),
-        })
+        .map(|(name, value)| Assignment::of_text(name, Origin::Program, value))
         .collect();
-    let environment: Vec<_> = environment().collect();
-    apply_and_validate(
-        defaults(&environment),
-        &assignments,
-        &environment,
-        Vec::new(),
-    )
+    apply_and_validate(&assignments, &Vec::from_iter(environment()), Vec::new())
 }
 
 /// Adds [`ModelSettings::default_local`], unless the settings have a model of that name. Nothing is downloaded yet.
@@ -90,14 +81,13 @@ pub fn add_default_model(settings: &mut Settings) {
     }
 }
 
-fn defaults(environment: &[(OsString, OsString)]) -> Settings {
-    let variables = environment
+/// Fills in what comes from other variables than Elacsym's own.
+fn complete(settings: &mut Settings, environment: &[(OsString, OsString)]) {
+    settings.environment = environment
         .iter()
-        .filter_map(|(name, value)| name.to_str().zip(value.to_str()));
-    let mut settings = Settings {
-        environment: variables.collect(),
-        ..Settings::default()
-    };
+        .filter_map(|(name, value)| name.to_str().zip(value.to_str()))
+        .collect();
+    models::complete(&mut settings.models, environment);
     // Kubernetes evicts a pod that fills its node's disk, and on Cloud Run every file takes memory.
     if !environment
         .iter()
@@ -106,21 +96,31 @@ fn defaults(environment: &[(OsString, OsString)]) -> Settings {
         settings.cache.disk_pool =
             models::cache_folder(environment).map(|cache| cache.join("blocks"));
     }
-    settings
 }
 
 /// Applies the assignments in order and validates the result.
 fn apply_and_validate(
-    mut settings: Settings,
-    assignments: &[Assignment],
+    assignments: &[Assignment<'_>],
     environment: &[(OsString, OsString)],
     mut problems: Vec<String>,
 ) -> Result<Settings> {
+    let keys = keys::all();
+    let mut inputs = Vec::new();
     for assignment in assignments {
-        problems.extend(apply(&mut settings, assignment).err());
-        problems.extend(check_single_name(assignment, assignments).err());
+        // The heading of a section may stand alone.
+        let is_table = assignment.value.is_table();
+        if is_table && (keys.iter()).any(|key| key.section == assignment.name && !key.is_of_model())
+        {
+            continue;
+        }
+        match find_key(&keys, assignment).and_then(|input| check(input, &inputs)) {
+            Ok(input) => inputs.push(input),
+            Err(problem) => problems.push(problem),
+        }
     }
-    models::complete(&mut settings.models, environment);
+    let mut settings =
+        input::read(&inputs).map_err(|mismatch| invalid_config(mismatch.to_string()))?;
+    complete(&mut settings, environment);
     if settings.server.scale_to_zero {
         problems.extend(adapt_to_platform(&mut settings, environment).err());
     }
@@ -159,88 +159,99 @@ fn adapt_to_platform(
 }
 
 /// Whether the assignment overrides `RUST_LOG`. A default value in a file does not, since the sample file lists every key.
-fn sets_log_level(assignment: &Assignment) -> bool {
-    let is_default = assignment.value.text() == Some(LogSettings::default().level.as_str());
-    let is_from_file = matches!(assignment.origin, Origin::File { .. });
-    assignment.name == "log.level" && !(is_from_file && is_default)
+fn sets_log_level(assignment: &Assignment<'_>) -> bool {
+    let is_default = assignment.value.as_str() == Some(LogSettings::default().level.as_str());
+    assignment.name == "log.level" && !(assignment.is_from_file() && is_default)
 }
 
-fn apply(settings: &mut Settings, assignment: &Assignment) -> Result<(), String> {
-    if let Some((number, key)) = models::split_name(&assignment.name) {
-        return models::set(&mut settings.models, number, key, &assignment.value)
-            .map_err(|problem| format!("{} {problem}", describe_assignment(assignment)));
-    }
-    let Some(key) = keys::find(&assignment.name) else {
-        return Err(describe_unknown(assignment));
+fn find_key<'a>(keys: &'a [Key], assignment: &'a Assignment<'a>) -> Result<Input<'a>, String> {
+    let (model, (section, name)) = match models::split_name(&assignment.name) {
+        Some((number, name)) => (Some(number), (models::SECTION, name)),
+        None => (None, assignment.name.split_once('.').unwrap_or_default()),
     };
-    let outcome = key.set(settings, &assignment.name, &assignment.value);
-    outcome.map_err(|mismatch| {
-        format!(
-            "{} has the wrong type: expected {}, found {}",
-            describe_assignment(assignment),
-            mismatch.expected,
-            mismatch.found
-        )
+    let candidates = keys
+        .iter()
+        .filter(|key| key.is_of_model() == model.is_some());
+    let is_meant = |key: &&Key| key.section == section && key.names().contains(&name);
+    let Some(key) = candidates.clone().find(is_meant) else {
+        if model.is_none() {
+            return Err(describe_unknown(assignment, candidates));
+        }
+        let nearest_name = keys::nearest_name(name, candidates.map(|key| key.name.clone()));
+        return Err(format!(
+            "{assignment} is unknown: the nearest known key of a model is `{nearest_name}`"
+        ));
+    };
+    if model >= Some(models::MODELS_MAX) {
+        return Err(format!(
+            "{assignment} is out of range: expected at most {} models, numbered from 0",
+            models::MODELS_MAX
+        ));
+    }
+    Ok(Input {
+        assignment,
+        key,
+        model,
+        names_field: name == key.field,
     })
 }
 
-/// Refuses a source that sets a key under both of its names: neither a file nor the environment has an order to decide by.
-fn check_single_name(assignment: &Assignment, assignments: &[Assignment]) -> Result<(), String> {
-    let Some(key) = keys::find(&assignment.name).filter(|key| key.name != assignment.name) else {
-        return Ok(());
-    };
-    let duplicate = assignments.iter().find(|other| {
-        other.name == key.name && discriminant(&other.origin) == discriminant(&assignment.origin)
+/// Checks an input by itself, since serde stops at the first mismatch, and never sees a value that a later source overrides.
+fn check<'a>(input: Input<'a>, earlier_inputs: &[Input<'_>]) -> Result<Input<'a>, String> {
+    let assignment = input.assignment;
+    if let Err(mismatch) = input::read(&[input]) {
+        let found = assignment.describe_value(mismatch.is_secret);
+        return Err(format!(
+            "{assignment} has the wrong type: {mismatch}, found {found}"
+        ));
+    }
+    // Neither a file nor the environment has an order by which to decide between the two names of a key.
+    let duplicate = earlier_inputs.iter().find(|other| {
+        (other.key, other.model) == (input.key, input.model)
+            && other.names_field != input.names_field
+            && discriminant(&other.assignment.origin) == discriminant(&assignment.origin)
     });
     match duplicate {
-        Some(duplicate) => Err(format!(
-            "{} and {} are the same setting: expected one of them, found both",
-            describe_assignment(assignment),
-            describe_assignment(duplicate)
+        Some(other) => Err(format!(
+            "{} and {assignment} are the same setting: expected one of them, found both",
+            other.assignment
         )),
-        None => Ok(()),
+        None => Ok(input),
     }
 }
 
-fn describe_unknown(assignment: &Assignment) -> String {
+fn describe_unknown<'a>(
+    assignment: &Assignment<'_>,
+    keys: impl Iterator<Item = &'a Key>,
+) -> String {
     if assignment.name.split('.').next() == Some(models::SECTION) {
         return format!(
-            "{} is unknown: expected `[[models]]` in a file, or the number of an entry as in `models.0.name`",
-            describe_assignment(assignment)
+            "{assignment} is unknown: expected `[[models]]` in a file, or the number of an entry as in `models.0.name`"
         );
     }
     if let Some(advice) = keys::advice_instead_of(&assignment.name) {
-        return format!("{} is unknown: {advice}", describe_assignment(assignment));
+        return format!("{assignment} is unknown: {advice}");
     }
-    let nearest_name = match &assignment.origin {
-        Origin::Environment { variable } => keys::nearest_name(variable, source::variable_name),
+    let names = keys.flat_map(|key| key.names().map(|name| format!("{}.{name}", key.section)));
+    let nearest_name = match assignment.origin {
+        Origin::Environment { variable } => {
+            keys::nearest_name(variable, names.map(|name| source::variable_name(&name)))
+        }
         Origin::File { .. } | Origin::Flag | Origin::Program => {
-            keys::nearest_name(&assignment.name, str::to_owned)
+            keys::nearest_name(&assignment.name, names)
         }
     };
-    let is_nested = assignment.value == RawValue::Other("table") && assignment.name.contains('.');
-    let nesting_hint = if is_nested {
+    let is_nested = assignment.value.is_table() && assignment.name.contains('.');
+    let hint = if is_nested {
         " (sections do not nest)"
     } else {
         ""
     };
-    format!(
-        "{} is unknown{nesting_hint}: the nearest known one is `{nearest_name}`",
-        describe_assignment(assignment)
-    )
+    format!("{assignment} is unknown{hint}: the nearest known one is `{nearest_name}`")
 }
 
-fn describe_assignment(assignment: &Assignment) -> String {
-    let name = assignment.name.chars().take(100).collect::<String>();
-    match &assignment.origin {
-        Origin::File { path, line } => format!("key `{name}` in file `{path}` line {line}"),
-        Origin::Environment { variable } => {
-            let variable = variable.chars().take(100).collect::<String>();
-            format!("environment variable `{variable}`")
-        }
-        Origin::Flag => format!("key `{name}` on the command line"),
-        Origin::Program => format!("option `{name}`"),
-    }
+fn invalid_config(message: String) -> Error {
+    Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message)
 }
 
 fn to_error(problems: &[String]) -> Option<Error> {
@@ -253,17 +264,14 @@ fn to_error(problems: &[String]) -> Option<Error> {
             several.join("; ")
         ),
     };
-    let error = Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message);
     let add_problem =
         |error: Error, problem: &String| error.with_fact(Fact::Problem(problem.into()));
-    Some(problems.iter().fold(error, add_problem))
+    Some(problems.iter().fold(invalid_config(message), add_problem))
 }
 
 /// Reads the file; `None` if the default file does not exist.
 fn read_file(file: Option<&Path>) -> Result<Option<String>> {
     let path = file.unwrap_or(Path::new(DEFAULT_FILE));
-    let invalid_file_error =
-        |message: String| Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message);
     let open_file = match std::fs::File::open(path) {
         Ok(open_file) => open_file,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && file.is_none() => {
@@ -271,7 +279,7 @@ fn read_file(file: Option<&Path>) -> Result<Option<String>> {
         }
         Err(error) => {
             let message = format!("cannot open the settings file `{}`", path.display());
-            return Err(invalid_file_error(message).with_source(error));
+            return Err(invalid_config(message).with_source(error));
         }
     };
     let mut text = String::new();
@@ -280,10 +288,10 @@ fn read_file(file: Option<&Path>) -> Result<Option<String>> {
         .read_to_string(&mut text)
         .map_err(|error| {
             let message = format!("cannot read the settings file `{}`", path.display());
-            invalid_file_error(message).with_source(error)
+            invalid_config(message).with_source(error)
         })?;
     if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(invalid_file_error(format!(
+        return Err(invalid_config(format!(
             "settings file `{}` is too large: expected at most {FILE_BYTES_MAX} bytes",
             path.display()
         )));

@@ -1,6 +1,8 @@
 //! Node settings: resolved once at startup, then immutable.
 //!
 //! Owns: keys and their defaults, source precedence (defaults, file, environment, flags), cross-key validation.
+//! A field of a section is a setting, and needs only its entry in `config/elacsym.toml` besides. The name of a duration ends in
+//! `_ms` or `_secs`, and that of a size contains `bytes`.
 //! Must not know: what the settings are used for, async, HTTP. Only `load.rs` touches a file or the environment.
 //! Read `sections.rs` first, then `load::load`.
 
@@ -9,6 +11,7 @@ mod budgets;
 mod encryption;
 mod environment;
 mod fleet;
+mod input;
 mod keys;
 pub mod load;
 mod models;
@@ -23,7 +26,7 @@ pub mod values;
 #[cfg(test)]
 mod tests;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSettings};
 pub use budgets::{Budgets, MemorySettings};
@@ -43,7 +46,8 @@ pub use server::{GrpcListen, LongText, McpMode};
 pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Price, Secret};
 
 /// The resolved, immutable settings. Serialises in the shape of the file, with secrets redacted.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Settings {
     /// The HTTP server.
     pub server: ServerSettings,
@@ -114,9 +118,4 @@ impl Settings {
     pub fn is_open(&self) -> bool {
         self.auth.key_digests.is_empty() && !self.auth.required && self.jwt.jwks.is_none()
     }
-}
-
-/// The names of all keys as `section.key`, in file order. Durations and sizes are named as their fields, with the unit.
-pub fn key_names() -> impl Iterator<Item = &'static str> {
-    keys::KEYS.iter().map(|key| key.name)
 }

@@ -5,21 +5,19 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 use url::{Host, Url};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::keys::{TypeMismatch, assign};
-use super::units::Unit;
-use super::values::{RawValue, Secret, Value};
+use super::values::Secret;
 use crate::types::embedding::ModelIdentity;
 use crate::types::limits;
 
 /// The name of the list.
 pub(super) const SECTION: &str = "models";
 /// Maximum entries. Each has its own series of metrics.
-const MODELS_MAX: usize = 64;
+pub(super) const MODELS_MAX: usize = 64;
 /// Maximum length of a name, bytes: it is stored in schemas.
 const NAME_BYTES_MAX: usize = 128;
 
@@ -27,7 +25,7 @@ const NAME_BYTES_MAX: usize = 128;
 const HUB_URL: &str = "https://huggingface.co";
 
 /// The way in which a model is called.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ModelApi {
     /// OpenAI's `/embeddings`, which Ollama, vLLM and others serve too.
@@ -39,8 +37,6 @@ pub enum ModelApi {
 }
 
 impl ModelApi {
-    const ALL: [Self; 3] = [Self::Openai, Self::Cohere, Self::Local];
-
     fn name(self) -> &'static str {
         match self {
             Self::Openai => "openai",
@@ -50,17 +46,8 @@ impl ModelApi {
     }
 }
 
-impl Value for ModelApi {
-    const EXPECTED_FORM: &'static str = "`openai`, `cohere` or `local`";
-    fn read(value: &RawValue) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|api| value.text() == Some(api.name()))
-    }
-}
-
 /// The way in which a local model's token vectors become one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PoolingMode {
     /// As the model's files say, or else the mean.
@@ -73,21 +60,9 @@ pub enum PoolingMode {
     Last,
 }
 
-impl Value for PoolingMode {
-    const EXPECTED_FORM: &'static str = "`auto`, `mean`, `cls` or `last`";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value.text()? {
-            "auto" => Some(Self::Auto),
-            "mean" => Some(Self::Mean),
-            "cls" => Some(Self::Cls),
-            "last" => Some(Self::Last),
-            _ => None,
-        }
-    }
-}
-
 /// An entry of `[[models]]`.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ModelSettings {
     /// The name in schemas and queries.
     pub name: String,
@@ -149,89 +124,11 @@ pub struct ModelSettings {
     pub download_dir: Option<String>,
 }
 
-type Setter = fn(&mut ModelSettings, &RawValue) -> Result<(), TypeMismatch>;
-
-macro_rules! model_keys {
-    (@key $key:ident) => {
-        (stringify!($key), |model, value| assign(&mut model.$key, value))
-    };
-    (@key $key:ident $field:ident $unit:ident) => {
-        (stringify!($key), |model, value| assign_quantity(&mut model.$field, Unit::$unit, value))
-    };
-    ($($key:ident $(= $field:ident: $unit:ident)?),* $(,)?) => {
-        &[$(model_keys!(@key $key $($field $unit)?)),*]
-    };
-}
-
-/// The keys of an entry. A duration or size names its field and that field's unit.
-pub(super) const KEYS: &[(&str, Setter)] = model_keys![
-    name,
-    api,
-    url,
-    model,
-    api_key_env,
-    api_key,
-    allow_http,
-    dims,
-    min_dims,
-    query_prefix,
-    document_prefix,
-    revision,
-    max_text_size = max_text_bytes: Bytes,
-    max_batch_texts,
-    max_batch_size = max_batch_bytes: Bytes,
-    max_concurrent,
-    request_timeout = request_timeout_ms: Milliseconds,
-    retry_max_tries,
-    retry_budget = retry_budget_ms: Milliseconds,
-    path,
-    file,
-    pooling,
-    max_tokens,
-    download_dir,
-];
-
-fn assign_quantity(field: &mut u64, unit: Unit, value: &RawValue) -> Result<(), TypeMismatch> {
-    let quantity = value.text().and_then(|text| unit.parse(text));
-    *field = quantity.ok_or_else(|| TypeMismatch {
-        expected: unit.describe(false),
-        found: value.describe(true),
-    })?;
-    Ok(())
-}
-
 /// Splits `models.0.url` into the entry's number and the key. A variable leaves `__` in place of the second dot.
 pub(super) fn split_name(name: &str) -> Option<(usize, &str)> {
     let rest = name.strip_prefix(SECTION)?.strip_prefix('.')?;
     let (number, key) = rest.split_once('.').or_else(|| rest.split_once("__"))?;
     Some((number.parse().ok()?, key))
-}
-
-/// Sets a key of an entry. Errors: the problem, to follow the description of the assignment.
-pub(super) fn set(
-    models: &mut Vec<ModelSettings>,
-    number: usize,
-    key: &str,
-    value: &RawValue,
-) -> Result<(), String> {
-    let Some((_, setter)) = KEYS.iter().find(|(name, _)| *name == key) else {
-        let key: String = key.chars().take(100).collect();
-        let names = KEYS.iter().map(|(name, _)| *name);
-        let nearest_name = names.min_by_key(|name| strsim::damerau_levenshtein(name, &key));
-        return Err(format!(
-            "is unknown: the nearest known key of a model is `{}`",
-            nearest_name.unwrap_or_default()
-        ));
-    };
-    if number >= MODELS_MAX {
-        return Err(format!(
-            "is out of range: expected at most {MODELS_MAX} models, numbered from 0"
-        ));
-    }
-    models.resize_with(models.len().max(number + 1), ModelSettings::default);
-    setter(&mut models[number], value).map_err(|TypeMismatch { expected, found }| {
-        format!("has the wrong type: expected {expected}, found {found}")
-    })
 }
 
 /// Elacsym's part of the user's cache folder.

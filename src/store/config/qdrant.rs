@@ -2,16 +2,19 @@
 
 use std::net::SocketAddr;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+
+use super::values::address;
 
 /// `[qdrant]`: Qdrant's API, under the keys, limits and TLS of the server.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct QdrantSettings {
     /// The address for REST. Default none.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "address")]
     pub listen: Option<SocketAddr>,
     /// The address for gRPC. Default none.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "address")]
     pub grpc_listen: Option<SocketAddr>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 
 use super::values::{Freshness, LogFormat, Secret};
@@ -11,22 +11,19 @@ use crate::types::limits;
 pub use super::server::ServerSettings;
 
 /// `[storage]`: the bucket, timeouts and retries.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct StorageSettings {
     /// Bucket URL with an optional prefix, or a plain path. Default `./elacsym-data`: needs no setup.
     #[default("./elacsym-data")]
     pub url: String,
     /// Endpoint of a compatible store. Default none: the provider's own.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
     /// Region. Default none: the provider's own.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     /// Access key id. Default none: the provider's variables, or the machine's role.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub access_key_id: Option<String>,
     /// Secret access key, never printed. Default none, as above.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_access_key: Option<Secret>,
     /// Whether a plain `http://` endpoint is accepted. Default no: keys and rows would travel in the clear.
     pub allow_http: bool,
@@ -47,7 +44,8 @@ pub struct StorageSettings {
 }
 
 /// `[log]`: logging to standard error.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct LogSettings {
     /// Level, or a list of `target=level`. Default `info`: a few lines per job, none per request.
     #[default("info")]
@@ -60,7 +58,8 @@ pub struct LogSettings {
 }
 
 /// `[metrics]`: the `/metrics` endpoint.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct MetricsSettings {
     /// Whether the twenty busiest namespaces get their own series. Default no: `/metrics` needs no key and would expose
     /// their names.
@@ -74,7 +73,8 @@ pub struct MetricsSettings {
 pub const AUTO: &str = "auto";
 
 /// `[compute]`: CPU work.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ComputeSettings {
     /// Compute threads for requests. Default 0: one per core.
     pub threads: usize,
@@ -89,7 +89,8 @@ pub struct ComputeSettings {
 }
 
 /// `[wal]`: the commit log.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct WalSettings {
     /// Policy for skipping the anchor check. Default `auto`: only on stores that report their clock.
     pub freshness: Freshness,
@@ -99,7 +100,8 @@ pub struct WalSettings {
 }
 
 /// `[tail]`: memory for committed, unflushed rows.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TailSettings {
     /// Tail size at which a namespace's writes are throttled, bytes. Default 0: two flushes behind.
     pub slow_bytes: u64,
@@ -110,7 +112,8 @@ pub struct TailSettings {
 }
 
 /// `[flush]`: flush triggers.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct FlushSettings {
     /// Tail size that triggers a flush, bytes. Default 0: a share of the memory limit, up to the size of an efficient segment.
     pub bytes: u64,
@@ -130,7 +133,8 @@ pub struct FlushSettings {
 }
 
 /// `[bulk]`: bulk loads.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct BulkSettings {
     /// Memory budget for segments buffered and written by bulk loads, bytes. Default 0: a quarter of memory, so that a load on a
     /// large machine leaves little to merge.
@@ -138,7 +142,8 @@ pub struct BulkSettings {
 }
 
 /// `[retention]`: retention of historical states.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct RetentionSettings {
     /// Time a superseded state stays readable, milliseconds; the log is retained as long. Default 1 h: enough to page
     /// through a result.
@@ -153,10 +158,10 @@ pub struct RetentionSettings {
 }
 
 /// `[backup]`: the default destination and the schedule of backups.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct BackupSettings {
     /// URL of the default destination. Default none: the server's own bucket, which guards against mistakes but not its loss.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// Interval between scheduled backups, seconds; 0 disables. Default 0.
     pub interval_secs: u64,
@@ -164,33 +169,30 @@ pub struct BackupSettings {
     #[default(7)]
     pub keep: usize,
     /// Prefix of the namespaces that the schedule covers. Default none: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
 }
 
 /// `[remote]`: other buckets, for backups and copies.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct RemoteSettings {
     /// URLs that requests may name, each with everything below it. Default none: the server opens them with its own credentials.
     pub allowed_urls: Vec<String>,
     /// The bucket of each `source_region`, as `region=URL`. Default none: every region is the server's own bucket.
     pub regions: Vec<String>,
     /// Endpoint of these buckets. Default none: if the access key is unset too, a bucket of the same provider uses `[storage]`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
     /// Region of these buckets. Default none, as above.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     /// Access key id. Default none, as above.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub access_key_id: Option<String>,
     /// Secret access key, never printed. Default none, as above.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_access_key: Option<Secret>,
 }
 
 /// `[compaction]`: merging segments and purging dead rows.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct CompactionSettings {
     /// Whether the node merges automatically. Default yes: every query searches every segment.
     #[default(true)]
@@ -219,7 +221,8 @@ pub struct CompactionSettings {
 }
 
 /// `[vector_index]`: vector indexes across segments. Nodes with `compaction.enabled` build them.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct VectorIndexSettings {
     /// Minimum rows of an index. Default 8,192: fewer are searched about as fast segment by segment.
     #[default(limits::VECTOR_INDEX_ROWS_MIN)]
@@ -232,7 +235,8 @@ pub struct VectorIndexSettings {
 }
 
 /// `[gc]`: garbage collection of unreferenced objects.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct GcSettings {
     /// Whether the node collects garbage automatically. Default yes.
     #[default(true)]
@@ -252,7 +256,8 @@ pub struct GcSettings {
 }
 
 /// `[background]`: background maintenance.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct BackgroundSettings {
     /// Whether the node looks for rows that other nodes left unflushed. Default yes: a crashed node cannot flush its own.
     #[default(true)]
@@ -273,7 +278,8 @@ pub struct BackgroundSettings {
 }
 
 /// `[maintenance]`: purges of expired and soft-deleted documents.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct MaintenanceSettings {
     /// Interval between purges, seconds; 0 disables. Default 1 h: queries hide these documents anyway.
     #[default(limits::MAINTENANCE_SECONDS)]
@@ -284,7 +290,8 @@ pub struct MaintenanceSettings {
 }
 
 /// `[cache]`: the memory and disk tiers of the segment cache.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct CacheSettings {
     /// Memory cache size, bytes: three quarters for blocks, one for footers. Default 0: half the machine's memory or
     /// container limit, since a query whose codes do not fit costs ten times as much.
@@ -304,7 +311,8 @@ pub struct CacheSettings {
 }
 
 /// `[query]`: query admission.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct QuerySettings {
     /// Maximum concurrent queries. Default 64: enough to hide store latency, few enough to bound memory.
     #[default(64)]

@@ -2,19 +2,21 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize};
 use smart_default::SmartDefault;
 
-use super::values::{ConsoleMode, RawValue, Value};
+use super::values::{ConsoleMode, address, parse_scalar};
 use crate::types::limits;
 
 const DEFAULT_GRPC_PORT: u16 = 50_051;
 
 /// `[server]`: the protocols, and the limits of their requests.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ServerSettings {
     /// Address and port. Default 127.0.0.1:3000: not exposed to the network.
     #[default(SocketAddr::from((Ipv4Addr::LOCALHOST, 3_000)))]
+    #[serde(deserialize_with = "address")]
     pub listen: SocketAddr,
     /// Whether the process may be frozen or killed between requests, and leaves background work to `elacsym maintain`. Default no.
     pub scale_to_zero: bool,
@@ -108,24 +110,21 @@ pub enum GrpcListen {
     Address(SocketAddr),
 }
 
-impl Value for GrpcListen {
-    const EXPECTED_FORM: &'static str = "`auto`, `off`, a port, or an IP address and port";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value.text() {
-            Some("auto") => Some(Self::Auto),
-            Some("off") => Some(Self::Off),
-            Some(text) => text
-                .parse()
-                .map(Self::Port)
+impl<'de> Deserialize<'de> for GrpcListen {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let form = "`auto`, `off`, a port, or an IP address and port";
+        parse_scalar(deserializer, form, |text| match text {
+            "auto" => Some(Self::Auto),
+            "off" => Some(Self::Off),
+            _ => (text.parse().map(Self::Port))
                 .or(text.parse().map(Self::Address))
                 .ok(),
-            None => u16::read(value).map(Self::Port),
-        }
+        })
     }
 }
 
 /// The tools that assistants get through the Model Context Protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum McpMode {
     /// No tool that changes data, whatever the key allows.
@@ -136,37 +135,14 @@ pub enum McpMode {
     Off,
 }
 
-impl Value for McpMode {
-    const EXPECTED_FORM: &'static str = "`read_only`, `read_write` or `off`";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value.text()? {
-            "read_only" => Some(Self::ReadOnly),
-            "read_write" => Some(Self::ReadWrite),
-            "off" => Some(Self::Off),
-            _ => None,
-        }
-    }
-}
-
 /// The effect of a text that is too long for its filterable attribute.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LongText {
     /// The document is refused.
     Refuse,
     /// The attribute becomes unfilterable.
     Unfilter,
-}
-
-impl Value for LongText {
-    const EXPECTED_FORM: &'static str = "`refuse` or `unfilter`";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value.text()? {
-            "refuse" => Some(Self::Refuse),
-            "unfilter" => Some(Self::Unfilter),
-            _ => None,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,35 +1,83 @@
 //! Parses each source into a list of assignments, without interpreting keys.
 
 use std::ffi::{OsStr, OsString};
+use std::fmt;
 
-use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::models;
-use super::values::RawValue;
 
 /// A key set by a source.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Assignment {
+pub(super) struct Assignment<'a> {
     /// `section.key`, possibly unknown.
     pub(super) name: String,
     /// The origin, for messages.
-    pub(super) origin: Origin,
-    /// The value.
-    pub(super) value: RawValue,
+    pub(super) origin: Origin<'a>,
+    /// The value: always text, unless it comes from a file.
+    pub(super) value: DeValue<'a>,
 }
 
 /// The origin of an assignment.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Origin {
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
     /// A line of the file, counted from 1.
-    File { path: String, line: usize },
+    File { path: &'a str, line: usize },
     /// An environment variable.
-    Environment { variable: String },
+    Environment { variable: &'a str },
     /// A command-line flag.
     Flag,
     /// An option of an embedded engine.
     Program,
+}
+
+impl<'a> Assignment<'a> {
+    pub(super) fn of_text(name: &str, origin: Origin<'a>, text: &'a str) -> Self {
+        Self {
+            name: name.to_owned(),
+            origin,
+            value: DeValue::String(text.into()),
+        }
+    }
+
+    pub(super) fn is_from_file(&self) -> bool {
+        matches!(self.origin, Origin::File { .. })
+    }
+
+    /// Describes the value for an error message: by its first 80 characters, or by its length if it is a secret.
+    pub(super) fn describe_value(&self, is_secret: bool) -> String {
+        let (kind, value) = match &self.value {
+            DeValue::String(text) => ("text", text.to_string()),
+            DeValue::Integer(number) => ("number", number.to_string()),
+            DeValue::Boolean(value) => ("boolean", value.to_string()),
+            DeValue::Float(_) => return "a number with a fraction".to_owned(),
+            DeValue::Array(items) if items.iter().all(|item| item.get_ref().is_str()) => {
+                return format!("a list of {}", items.len());
+            }
+            DeValue::Array(_) => return "a list with non-string items".to_owned(),
+            DeValue::Datetime(_) => return "a date".to_owned(),
+            DeValue::Table(_) => return "a table".to_owned(),
+        };
+        if is_secret {
+            format!("a {kind} of {} characters", value.chars().count())
+        } else {
+            format!("{kind} `{value:.80}`")
+        }
+    }
+}
+
+/// Names the key and its origin, never the value.
+impl fmt::Display for Assignment<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.name;
+        match self.origin {
+            Origin::File { path, line } => {
+                write!(f, "key `{name:.100}` in file `{path}` line {line}")
+            }
+            Origin::Environment { variable } => write!(f, "environment variable `{variable:.100}`"),
+            Origin::Flag => write!(f, "key `{name:.100}` on the command line"),
+            Origin::Program => write!(f, "option `{name:.100}`"),
+        }
+    }
 }
 
 /// Prefix of test variables, which are not settings.
@@ -68,148 +116,84 @@ fn is_service_link(variable: &str, value: &OsStr) -> bool {
 
 /// Reads the `ELACSYM_` variables, sorted by name. A variable not spelled exactly like a key keeps its own name and is
 /// later reported as unknown.
-pub(super) fn from_environment(
-    environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Vec<Assignment> {
-    let mut assignments: Vec<Assignment> = environment
-        .into_iter()
-        .filter_map(|(variable, value)| {
-            let variable = variable.to_str()?.to_owned();
-            let is_setting = variable.starts_with(VARIABLE_PREFIX)
-                && ![TEST_PREFIX, DATA_PREFIX]
-                    .iter()
-                    .any(|reserved_prefix| variable.starts_with(reserved_prefix))
-                && !CLIENT_VARIABLES.contains(&variable.as_str())
-                && (variable.contains("__") || !is_service_link(&variable, &value));
-            if !is_setting {
-                return None;
-            }
-            let dotted_name = variable[VARIABLE_PREFIX.len()..]
-                .replacen("__", ".", 1)
-                .to_lowercase();
-            let is_canonical = variable_name(&dotted_name) == variable;
-            let value = value
-                .into_string()
-                .map_or(RawValue::Other("text that is not UTF-8"), RawValue::Untyped);
-            Some(Assignment {
-                name: if is_canonical {
-                    dotted_name
-                } else {
-                    variable.clone()
-                },
-                origin: Origin::Environment { variable },
-                value,
-            })
-        })
-        .collect();
+pub(super) fn from_environment<'a>(
+    environment: &'a [(OsString, OsString)],
+    problems: &mut Vec<String>,
+) -> Vec<Assignment<'a>> {
+    let mut assignments = Vec::new();
+    for (variable, value) in environment {
+        let Some(variable) = variable.to_str().filter(|name| is_setting(name, value)) else {
+            continue;
+        };
+        let dotted_name = variable[VARIABLE_PREFIX.len()..]
+            .replacen("__", ".", 1)
+            .to_lowercase();
+        let is_canonical = variable_name(&dotted_name) == variable;
+        let name = if is_canonical { &dotted_name } else { variable };
+        match value.to_str() {
+            Some(text) => assignments.push(Assignment::of_text(
+                name,
+                Origin::Environment { variable },
+                text,
+            )),
+            None => problems.push(format!(
+                "environment variable `{variable:.100}` is not UTF-8"
+            )),
+        }
+    }
     assignments.sort_by(|left, right| left.name.cmp(&right.name));
     assignments
 }
 
-/// Reads `(section.key, value)` pairs from the command line.
-pub(super) fn from_flags(flags: &[(String, String)]) -> Vec<Assignment> {
-    let assignment = |(name, value): &(String, String)| Assignment {
-        name: name.clone(),
-        origin: Origin::Flag,
-        value: RawValue::Untyped(value.clone()),
-    };
-    flags.iter().map(assignment).collect()
+fn is_setting(variable: &str, value: &OsStr) -> bool {
+    variable.starts_with(VARIABLE_PREFIX)
+        && !variable.starts_with(TEST_PREFIX)
+        && !variable.starts_with(DATA_PREFIX)
+        && !CLIENT_VARIABLES.contains(&variable)
+        && (variable.contains("__") || !is_service_link(variable, value))
 }
 
 /// Parses a file. Errors: a message with the line number. Never quotes the file, which may contain secrets.
-pub(super) fn from_file(path: &str, text: &str) -> Result<Vec<Assignment>, String> {
+pub(super) fn from_file<'a>(path: &'a str, text: &'a str) -> Result<Vec<Assignment<'a>>, String> {
     let document = DeTable::parse(text).map_err(|error| {
         let line = line_number(text, error.span().map_or(0, |span| span.start));
         let message = error.message().replace('\n', ", ");
         format!("file `{path}` line {line} is not TOML: {message}")
     })?;
     let mut assignments = Vec::new();
+    let mut assign = |name: String, offset: usize, value: &DeValue<'a>| {
+        let line = line_number(text, offset);
+        assignments.push(Assignment {
+            name,
+            origin: Origin::File { path, line },
+            value: value.clone(),
+        });
+    };
     for (section, content) in document.get_ref() {
-        if let Some(entries) = model_entries(section.get_ref(), content.get_ref()) {
-            for (number, entry) in entries.into_iter().enumerate() {
-                for (key, value) in entry {
-                    let name = format!("{}.{number}.{}", models::SECTION, key.get_ref());
-                    assignments.push(assignment(path, text, key, name, value));
-                }
-            }
-            continue;
-        }
-        let DeValue::Table(table) = content.get_ref() else {
-            assignments.push(assignment(
-                path,
-                text,
-                section,
-                section.get_ref().to_string(),
-                content,
-            ));
+        let Some(tables) = tables_of(section.get_ref(), content.get_ref()) else {
+            assign(section.to_string(), section.span().start, content.get_ref());
             continue;
         };
-        for (key, value) in table {
-            let name = format!("{}.{}", section.get_ref(), key.get_ref());
-            assignments.push(assignment(path, text, key, name, value));
-        }
-        if table.is_empty() && !is_section(section.get_ref()) {
-            assignments.push(assignment(
-                path,
-                text,
-                section,
-                section.get_ref().to_string(),
-                content,
-            ));
+        for (prefix, table) in tables {
+            for (key, value) in table {
+                assign(format!("{prefix}.{key}"), key.span().start, value.get_ref());
+            }
         }
     }
     Ok(assignments)
 }
 
-/// The tables of `[[models]]`; `None` for anything else.
-fn model_entries<'a, 'i>(section: &str, content: &'a DeValue<'i>) -> Option<Vec<&'a DeTable<'i>>> {
-    let entries = content.as_array().filter(|_| section == models::SECTION)?;
-    entries
-        .iter()
-        .map(|entry| entry.get_ref().as_table())
-        .collect()
-}
-
-fn is_section(name: &str) -> bool {
-    super::key_names().any(|key| key.split('.').next() == Some(name))
-}
-
-fn assignment<T>(
-    path: &str,
-    text: &str,
-    key: &Spanned<T>,
-    name: String,
-    value: &Spanned<DeValue<'_>>,
-) -> Assignment {
-    Assignment {
-        name,
-        origin: Origin::File {
-            path: path.to_owned(),
-            line: line_number(text, key.span().start),
-        },
-        value: to_raw_value(value.get_ref()),
-    }
-}
-
-fn to_raw_value(value: &DeValue<'_>) -> RawValue {
-    match value {
-        DeValue::String(text) => RawValue::Text(text.to_string()),
-        DeValue::Integer(integer) => RawValue::Integer {
-            digits: integer.as_str().to_owned(),
-            radix: integer.radix(),
-        },
-        DeValue::Boolean(value) => RawValue::Boolean(*value),
-        DeValue::Array(items) => items
-            .iter()
-            .map(|item| item.get_ref().as_str().map(str::to_owned))
-            .collect::<Option<Vec<_>>>()
-            .map_or(
-                RawValue::Other("list with non-string items"),
-                RawValue::List,
-            ),
-        DeValue::Float(number) => RawValue::Float(number.as_str().to_owned()),
-        DeValue::Datetime(_) => RawValue::Other("date"),
-        DeValue::Table(_) => RawValue::Other("table"),
+/// A section or the entries of `[[models]]`, each with the prefix of its keys; `None` for an empty section and anything else.
+fn tables_of<'a, 'i>(
+    name: &str,
+    content: &'a DeValue<'i>,
+) -> Option<Vec<(String, &'a DeTable<'i>)>> {
+    match content {
+        DeValue::Table(table) if !table.is_empty() => Some(vec![(name.to_owned(), table)]),
+        DeValue::Array(entries) if name == models::SECTION => (entries.iter().enumerate())
+            .map(|(number, entry)| Some((format!("{name}.{number}"), entry.get_ref().as_table()?)))
+            .collect(),
+        _ => None,
     }
 }
 

@@ -22,6 +22,17 @@ fn from_flag(name: &str, value: &str) -> Result<Settings> {
     resolve(None, [], &[(name.to_owned(), value.to_owned())])
 }
 
+/// The keys of the sections, each with its name in the manual and that of its field.
+fn key_names() -> Vec<(String, String)> {
+    let keys = keys::all().into_iter().filter(|key| !key.is_of_model());
+    keys.map(|key| {
+        key.names()
+            .map(|name| format!("{}.{name}", key.section))
+            .into()
+    })
+    .collect()
+}
+
 /// Asserts that the settings are rejected with a message containing all `fragments`.
 fn assert_refused(result: Result<Settings>, fragments: &[&str]) {
     let error = result.expect_err("the settings must be refused");
@@ -60,58 +71,17 @@ fn sample_config_file_lists_every_setting_with_a_comment() {
         }
         previous_line = line;
     }
-    let names = keys::KEYS
-        .iter()
-        .map(|key| key.unitless_name.unwrap_or(key.name));
-    assert_eq!(sample_keys, names.collect::<Vec<_>>());
-}
-
-#[test]
-fn config_key_table_lists_every_field_of_the_settings() {
-    let mut settings = Settings::default();
-    settings.storage.endpoint = Some("e".to_owned());
-    settings.storage.region = Some("r".to_owned());
-    settings.storage.access_key_id = Some("a".to_owned());
-    settings.storage.secret_access_key = Some(Secret::new("s"));
-    settings.backup.url = Some("u".to_owned());
-    settings.backup.prefix = Some("p".to_owned());
-    let (jwt, tls) = (&mut settings.jwt, &mut settings.tls);
-    for text in [
-        &mut jwt.jwks,
-        &mut jwt.issuer,
-        &mut jwt.audience,
-        &mut jwt.filter,
-        &mut tls.cert,
-        &mut tls.key,
-        &mut tls.client_ca,
-    ] {
-        *text = Some("t".to_owned());
-    }
-    settings.fleet.advertise_host = Some("h".to_owned());
-    settings.qdrant.listen = Some(settings.server.listen);
-    settings.qdrant.grpc_listen = Some(settings.server.listen);
-    settings.remote.endpoint = Some("e".to_owned());
-    settings.remote.region = Some("r".to_owned());
-    settings.remote.access_key_id = Some("a".to_owned());
-    settings.remote.secret_access_key = Some(Secret::new("s"));
-    let json = serde_json::to_value(&settings).expect("settings serialise");
-    let sections = json.as_object().expect("sections");
-    let mut fields: Vec<String> = sections
-        .iter()
-        .flat_map(|(section, keys)| {
-            let keys = keys.as_object().expect("a section is a table");
-            keys.keys().map(move |key| format!("{section}.{key}"))
-        })
-        .collect();
-    let mut keys: Vec<_> = key_names().map(str::to_owned).collect();
-    fields.sort();
-    keys.sort();
-    assert_eq!(fields, keys);
+    let mut names: Vec<_> = key_names().into_iter().map(|(name, _)| name).collect();
+    names.sort();
+    sample_keys.sort();
+    assert_eq!(sample_keys, names);
 }
 
 #[test]
 fn no_listener_is_open_to_the_network_without_api_keys() {
-    let listeners = key_names().filter(|name| name.ends_with("listen") || *name == "server.grpc");
+    let names = key_names();
+    let listeners = (names.iter().map(|(name, _)| name.as_str()))
+        .filter(|name| name.ends_with("listen") || *name == "server.grpc");
     let listeners: Vec<_> = listeners.collect();
     assert!(listeners.len() >= 4, "{listeners:?}");
     for name in listeners {
@@ -188,6 +158,7 @@ fn unknown_key_in_file_is_refused_with_its_line_and_a_suggestion() {
         from_file("[sever]\nlisten = \"x\""),
         &["`sever.listen`", "line 2", "`server.listen`"],
     );
+    from_file("[server]").expect("a known section may be empty");
     assert_refused(from_file("[nothing]"), &["`nothing`", "line 1"]);
     assert_refused(from_file("\nlisten = 3"), &["`listen`", "line 2"]);
     assert_refused(
@@ -274,6 +245,9 @@ fn setting_of_the_wrong_type_is_refused_with_its_key_and_the_expected_type() {
         from_environment(&[("ELACSYM_COMPUTE__THREADS", "many")]),
         &["whole number", "`many`"],
     );
+    let flags = [("log.format".to_owned(), "json".to_owned())];
+    let overridden = resolve(Some(("node.toml", "[log]\nformat = 3")), [], &flags);
+    assert_refused(overridden, &["`log.format`", "line 2"]);
 }
 
 #[test]
@@ -320,12 +294,19 @@ fn secret_settings_are_redacted_in_debug_json_and_error_messages() {
     let json = serde_json::to_string(&settings).expect("settings serialise");
     assert!(!format!("{settings:?}{json}").contains("hunter2"));
 
-    let pasted_key = from_flag("auth.key_digests", "hunter2").expect_err("no digest");
-    assert!(
-        !pasted_key.message().contains("hunter2"),
-        "{}",
-        pasted_key.message()
-    );
+    for result in [
+        from_flag("auth.key_digests", "hunter2"),
+        from_file("[auth]\nkey_digests = \"hunter2\""),
+        from_file("[storage]\nsecret_access_key = 271828"),
+        from_file("[[models]]\napi_key = 271828"),
+    ] {
+        let message = result.expect_err("the wrong type").message().to_owned();
+        assert!(message.contains(" characters"), "{message}");
+        assert!(
+            !message.contains("hunter2") && !message.contains("271828"),
+            "{message}"
+        );
+    }
 }
 
 #[test]

@@ -45,6 +45,23 @@ impl Unit {
     }
 }
 
+/// Splits the name of a field into its name in the manual, and the unit if it is a duration or size.
+pub(super) fn split_field_name(field: &str) -> (String, Option<Unit>) {
+    for (suffix, unit) in [("_ms", Unit::Milliseconds), ("_secs", Unit::Seconds)] {
+        if let Some(name) = field.strip_suffix(suffix) {
+            return (name.to_owned(), Some(unit));
+        }
+    }
+    let name = match field {
+        "memory_bytes" => "memory".to_owned(),
+        "limit_bytes" => "limit".to_owned(),
+        "build_bytes" => "build_memory".to_owned(),
+        _ if field.ends_with("bytes") => field.replace("bytes", "size"),
+        _ => field.to_owned(),
+    };
+    (name, field.contains("bytes").then_some(Unit::Bytes))
+}
+
 /// Parses a sum of terms, such as `1h 30m`. `humantime` gets one term at a time: it reads `1 5s` as 15 s, and a sum that overflows
 /// can make it panic.
 fn parse_duration(mut text: &str) -> Option<Duration> {

@@ -1,14 +1,17 @@
 //! Value types and their parsers.
 
 use std::fmt;
-use std::net::SocketAddr;
 
-use serde::{Serialize, Serializer};
+use serde::de::{Error as _, Unexpected};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::types::quota::Tier;
 
+/// Stands for a value that an error must not quote.
+pub(super) const SECRET: Unexpected<'static> = Unexpected::Other("a secret");
+
 /// The availability of the web console.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ConsoleMode {
     /// All pages and actions.
@@ -20,7 +23,7 @@ pub enum ConsoleMode {
 }
 
 /// The log output format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogFormat {
     /// Human-readable text.
@@ -31,7 +34,7 @@ pub enum LogFormat {
 }
 
 /// Policy for skipping the anchor check, which confirms that a commit's block still exists.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Freshness {
     /// Skipped if the store reports its clock and the last proof is fresh.
@@ -52,6 +55,15 @@ impl Price {
     /// The amount.
     pub fn get(self) -> f64 {
         self.0
+    }
+}
+
+impl<'de> Deserialize<'de> for Price {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        parse_scalar(deserializer, "a price such as 0.4", |text| {
+            let amount: f64 = text.parse().ok()?;
+            (amount.is_finite() && amount >= 0.0).then_some(Self(amount))
+        })
     }
 }
 
@@ -80,6 +92,13 @@ impl fmt::Debug for Secret {
 impl Serialize for Secret {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str("<redacted>")
+    }
+}
+
+impl<'de> Deserialize<'de> for Secret {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let secret = String::deserialize(deserializer).map(Self);
+        secret.map_err(|_| D::Error::invalid_value(SECRET, &"text"))
     }
 }
 
@@ -144,239 +163,39 @@ fn decode_hex(digits: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
-/// A raw value from a source.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum RawValue {
-    /// Text from the environment or a flag; the key determines its type.
-    Untyped(String),
-    /// A TOML string.
-    Text(String),
-    /// A TOML integer.
-    Integer {
-        /// Digits with an optional sign.
-        digits: String,
-        /// The base of `digits`.
-        radix: u32,
-    },
-    /// A TOML float, as written.
-    Float(String),
-    /// A TOML boolean.
-    Boolean(bool),
-    /// A TOML array of strings.
-    List(Vec<String>),
-    /// The name of an unsupported type.
-    Other(&'static str),
+/// Reads digests. A key pasted in place of its digest must not reach a log.
+pub(super) fn key_digests<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<KeyDigest>, D::Error> {
+    let form = "a list of `[name:]digest`, each digest the 64 hex digits of a SHA-256";
+    let texts = Vec::<String>::deserialize(deserializer).ok();
+    texts
+        .and_then(|texts| texts.iter().map(|text| KeyDigest::parse(text)).collect())
+        .ok_or_else(|| D::Error::invalid_value(SECRET, &form))
 }
 
-impl RawValue {
-    /// Returns the value if it is text.
-    pub(super) fn text(&self) -> Option<&str> {
-        match self {
-            Self::Untyped(text) | Self::Text(text) => Some(text),
-            Self::Integer { .. }
-            | Self::Float(_)
-            | Self::Boolean(_)
-            | Self::List(_)
-            | Self::Other(_) => None,
-        }
-    }
-
-    /// Describes the value for an error message: its first 80 characters if `is_printable`, otherwise only its type.
-    pub(super) fn describe(&self, is_printable: bool) -> String {
-        let (kind, value) = match self {
-            Self::Untyped(text) | Self::Text(text) => ("text", text.clone()),
-            Self::Integer { digits, .. } => ("number", digits.clone()),
-            Self::Float(_) => return "a number with a fraction".to_owned(),
-            Self::Boolean(value) => ("boolean", value.to_string()),
-            Self::List(items) => return format!("a list of {}", items.len()),
-            Self::Other(kind) => return format!("a {kind}"),
-        };
-        if is_printable {
-            format!("{kind} `{}`", value.chars().take(80).collect::<String>())
-        } else {
-            format!("a {kind} of {} characters", value.chars().count())
-        }
-    }
+/// Reads a `SocketAddr`, or an optional one.
+pub(super) fn address<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    T::deserialize(deserializer)
+        .map_err(|_| D::Error::custom("expected an IP address and port such as `127.0.0.1:3000`"))
 }
 
-/// The type of a setting.
-pub(super) trait Value: Sized {
-    /// Description of the type, for errors.
-    const EXPECTED_FORM: &'static str;
-    /// Whether an error may show the value that was found.
-    const IS_PRINTABLE: bool = true;
-    /// Parses a value; `None` on a mismatch.
-    fn read(value: &RawValue) -> Option<Self>;
+pub(super) fn tier<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tier, D::Error> {
+    parse_scalar(deserializer, "`free`, `pro` or `enterprise`", Tier::parse)
 }
 
-impl Value for String {
-    const EXPECTED_FORM: &'static str = "text";
-    fn read(value: &RawValue) -> Option<Self> {
-        value
-            .text()
-            .filter(|text| !text.is_empty())
-            .map(str::to_owned)
-    }
-}
-
-impl Value for bool {
-    const EXPECTED_FORM: &'static str = "true or false";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value {
-            RawValue::Boolean(value) => Some(*value),
-            RawValue::Untyped(word) => word.parse().ok(),
-            RawValue::Text(_)
-            | RawValue::Integer { .. }
-            | RawValue::List(_)
-            | RawValue::Float(_)
-            | RawValue::Other(_) => None,
-        }
-    }
-}
-
-macro_rules! whole_number {
-    ($($number:ty),*) => {$(
-        impl Value for $number {
-            const EXPECTED_FORM: &'static str = "a whole number";
-            fn read(value: &RawValue) -> Option<Self> {
-                match value {
-                    RawValue::Integer { digits, radix } => <$number>::from_str_radix(digits, *radix).ok(),
-                    RawValue::Untyped(word) => word.parse().ok(),
-                    RawValue::Text(_) | RawValue::Boolean(_) | RawValue::List(_) | RawValue::Float(_) | RawValue::Other(_) => None,
-                }
-            }
-        }
-    )*};
-}
-whole_number!(u16, u32, u64, usize);
-
-impl Value for SocketAddr {
-    const EXPECTED_FORM: &'static str = "an IP address and port such as `127.0.0.1:3000`";
-    fn read(value: &RawValue) -> Option<Self> {
-        value.text()?.parse().ok()
-    }
-}
-
-impl Value for ConsoleMode {
-    const EXPECTED_FORM: &'static str = "`on`, `read_only` or `off`";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value.text()? {
-            "on" => Some(Self::On),
-            "read_only" => Some(Self::ReadOnly),
-            "off" => Some(Self::Off),
-            _ => None,
-        }
-    }
-}
-
-impl Value for Price {
-    const EXPECTED_FORM: &'static str = "a price such as 0.4";
-    fn read(value: &RawValue) -> Option<Self> {
-        let amount: f64 = match value {
-            RawValue::Float(digits) | RawValue::Integer { digits, radix: 10 } => {
-                digits.parse().ok()?
-            }
-            other => other.text()?.parse().ok()?,
-        };
-        (amount.is_finite() && amount >= 0.0).then_some(Self(amount))
-    }
-}
-
-impl Value for Tier {
-    const EXPECTED_FORM: &'static str = "`free`, `pro` or `enterprise`";
-    fn read(value: &RawValue) -> Option<Self> {
-        Self::parse(value.text()?)
-    }
-}
-
-impl Value for LogFormat {
-    const EXPECTED_FORM: &'static str = "`text` or `json`";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value.text()? {
-            "text" => Some(Self::Text),
-            "json" => Some(Self::Json),
-            _ => None,
-        }
-    }
-}
-
-impl Value for Freshness {
-    const EXPECTED_FORM: &'static str = "`auto` or `always_check`";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value.text()? {
-            "auto" => Some(Self::Auto),
-            "always_check" => Some(Self::AlwaysCheck),
-            _ => None,
-        }
-    }
-}
-
-/// An empty string means unset: Compose passes unset variables as empty strings.
-impl Value for Option<SocketAddr> {
-    const EXPECTED_FORM: &'static str =
-        "an address and a port, such as `127.0.0.1:6333`, or an empty text";
-
-    fn read(value: &RawValue) -> Option<Self> {
-        match value.text()? {
-            "" => Some(None),
-            _ => SocketAddr::read(value).map(Some),
-        }
-    }
-}
-
-impl Value for Option<String> {
-    const EXPECTED_FORM: &'static str = String::EXPECTED_FORM;
-    fn read(value: &RawValue) -> Option<Self> {
-        let text = value.text()?;
-        Some((!text.is_empty()).then(|| text.to_owned()))
-    }
-}
-
-impl Value for Option<Secret> {
-    const EXPECTED_FORM: &'static str = String::EXPECTED_FORM;
-    const IS_PRINTABLE: bool = false;
-    fn read(value: &RawValue) -> Option<Self> {
-        Some(Option::<String>::read(value)?.map(Secret))
-    }
-}
-
-impl Value for Vec<String> {
-    const EXPECTED_FORM: &'static str = "a list of texts";
-    fn read(value: &RawValue) -> Option<Self> {
-        match value {
-            RawValue::List(items) => Some(items.clone()),
-            RawValue::Untyped(words) => Some(
-                words
-                    .split(',')
-                    .map(str::trim)
-                    .filter(|word| !word.is_empty())
-                    .map(str::to_owned)
-                    .collect(),
-            ),
-            RawValue::Text(_)
-            | RawValue::Integer { .. }
-            | RawValue::Boolean(_)
-            | RawValue::Float(_)
-            | RawValue::Other(_) => None,
-        }
-    }
-}
-
-/// Not shown in errors: a key pasted in place of its digest must not reach a log.
-impl Value for Vec<KeyDigest> {
-    const EXPECTED_FORM: &'static str =
-        "a list of `[name:]digest`, each digest the 64 hex digits of a SHA-256";
-    const IS_PRINTABLE: bool = false;
-    fn read(value: &RawValue) -> Option<Self> {
-        match value {
-            RawValue::List(items) => items.iter().map(|item| KeyDigest::parse(item)).collect(),
-            RawValue::Untyped(words) if words.trim().is_empty() => Some(Vec::new()),
-            RawValue::Untyped(words) => words.split(',').map(KeyDigest::parse).collect(),
-            RawValue::Text(_)
-            | RawValue::Integer { .. }
-            | RawValue::Boolean(_)
-            | RawValue::Float(_)
-            | RawValue::Other(_) => None,
-        }
-    }
+/// Parses text, or a number as it is written. Errors: the value does not have the `form`.
+pub(super) fn parse_scalar<'de, D: Deserializer<'de>, T>(
+    deserializer: D,
+    form: &str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<T, D::Error> {
+    let value = match serde_json::Value::deserialize(deserializer) {
+        Ok(serde_json::Value::String(text)) => parse(&text),
+        Ok(serde_json::Value::Number(number)) => parse(&number.to_string()),
+        _ => None,
+    };
+    value.ok_or_else(|| D::Error::custom(format_args!("expected {form}")))
 }

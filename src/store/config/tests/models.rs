@@ -3,8 +3,7 @@
 use std::ffi::OsString;
 
 use super::{SAMPLE, assert_refused, from_environment, from_file};
-use crate::config::models::KEYS;
-use crate::config::{ModelApi, ModelSettings, Secret, resolve};
+use crate::config::{ModelApi, ModelSettings, Secret, keys, resolve};
 
 const ENTRY: &str =
     "[[models]]\nname = \"openai/small\"\nurl = \"https://models.test/v1\"\ndims = 8\n";
@@ -154,11 +153,15 @@ fn sample_config_file_shows_every_key_of_a_model_with_its_default() {
     let (_, entry) = SAMPLE.split_once("#[[models]]\n").expect("an example");
     let lines = entry.lines().filter(|line| !line.starts_with("# "));
     let lines: Vec<&str> = lines.filter_map(|line| line.strip_prefix('#')).collect();
-    let sample_keys = lines.iter().filter_map(|line| line.split(' ').next());
-    assert!(
-        sample_keys.eq(KEYS.iter().map(|(name, _)| *name)),
-        "{lines:?}"
-    );
+    let mut sample_keys: Vec<_> = lines
+        .iter()
+        .filter_map(|line| line.split(' ').next())
+        .collect();
+    let keys = keys::all().into_iter().filter(keys::Key::is_of_model);
+    let mut names: Vec<_> = keys.map(|key| key.name).collect();
+    names.sort();
+    sample_keys.sort_unstable();
+    assert_eq!(sample_keys, names);
     let settings = from_file(&format!("[[models]]\n{}", lines.join("\n"))).expect("valid");
     let model = &settings.models[0];
     let expected = ModelSettings {

@@ -1,42 +1,30 @@
 use std::ffi::OsString;
 
-use super::super::keys::{self, KEYS};
 use super::super::{Settings, from_options, resolve};
-use super::{assert_refused, from_environment, from_file, from_flag};
-use crate::config::values::RawValue;
+use super::{assert_refused, from_environment, from_file, from_flag, key_names};
 
 #[test]
 fn every_duration_and_size_setting_accepts_a_number_or_a_value_with_a_unit() {
-    for key in KEYS {
-        let (text, bare_number) = match key.name {
-            name if name.ends_with("_ms") => ("7m", "420000"),
-            name if name.ends_with("_secs") => ("7m", "420"),
-            name if name.contains("bytes") => ("7MiB", "7340032"),
-            name => {
-                assert_eq!(key.unitless_name, None, "{name}");
+    for (name, field) in key_names() {
+        let (text, bare_number) = match &field {
+            field if field.ends_with("_ms") => ("7w", "4233600000"),
+            field if field.ends_with("_secs") => ("7m", "420"),
+            field if field == "server.max_body_bytes" => ("7MiB", "7340032"),
+            field if field.contains("bytes") => ("3GiB", "3221225472"),
+            field => {
+                assert_eq!(name, *field);
                 continue;
             }
         };
-        let set = |name: &str, value: &str| {
-            let mut settings = Settings::default();
-            let key = keys::find(name).expect("a known name");
-            let outcome = key.set(&mut settings, name, &RawValue::Untyped(value.to_owned()));
-            outcome.is_ok().then_some(settings)
-        };
-        let expected = set(key.name, bare_number).expect("a number is accepted");
-        assert_ne!(expected, Settings::default(), "{}", key.name);
-        assert_eq!(
-            set(key.name, text).as_ref(),
-            Some(&expected),
-            "{}",
-            key.name
-        );
-        let Some(name) = key.unitless_name else {
-            assert_eq!(key.name, "compaction.bytes_per_second");
-            continue;
-        };
-        assert_eq!(set(name, text), Some(expected), "{name}");
-        assert_eq!(set(name, bare_number), None, "{name}");
+        let expected = from_flag(&field, bare_number).expect(&field);
+        assert_ne!(expected, Settings::default(), "{field}");
+        assert_eq!(from_flag(&field, text).expect(&field), expected);
+        assert_eq!(from_flag(&name, text).expect(&name), expected);
+        if name == field {
+            assert_eq!(name, "compaction.bytes_per_second");
+        } else {
+            assert_refused(from_flag(&name, bare_number), &["with a unit"]);
+        }
     }
 }
 
@@ -225,13 +213,13 @@ fn misspelt_setting_without_a_unit_suffix_gets_a_suggestion_without_one() {
 #[test]
 fn value_out_of_range_is_refused_under_the_name_that_the_manual_gives() {
     let mut n_refusals = 0;
-    for key in KEYS.iter().filter(|key| key.unitless_name.is_some()) {
+    for (_, field) in key_names().iter().filter(|(name, field)| name != field) {
         for value in ["0", "1", "1000000000000000"] {
-            let Err(error) = from_flag(key.name, value) else {
+            let Err(error) = from_flag(field, value) else {
                 continue;
             };
             n_refusals += 1;
-            let old_name = format!("`{}`", key.name);
+            let old_name = format!("`{field}`");
             assert!(!error.chain().contains(&old_name), "{error}");
         }
     }
