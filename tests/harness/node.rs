@@ -230,8 +230,8 @@ impl Node {
         let mut engine_options = EngineOptions {
             always_check_anchor: options.always_check_anchor,
             flush_bytes: options.flush.bytes,
-            flush_slots: options.flush.slots,
-            flush_age_ms: options.flush.age_ms,
+            flush_slots: Some(options.flush.slots),
+            flush_age_ms: Some(options.flush.age_ms).filter(|age_ms| *age_ms > 0),
             keep_blocks: options.flush.keep_blocks,
             history_ms: options.flush.history_ms,
             max_log_bytes: options.flush.max_log_bytes,

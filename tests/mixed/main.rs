@@ -199,7 +199,7 @@ fn options(world: &World) -> NodeOptions {
                 sweep_ms: 0,
                 reap_ms: DAY_MS,
                 idle_ms: random.pick(&[0, DAY_MS]),
-                flush_age_ms,
+                flush_age_ms: flush_age_ms.max(HOUR_MS),
             },
         }
     })

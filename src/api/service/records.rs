@@ -20,10 +20,9 @@ impl Tenant {
         key: Option<IdempotencyKey>,
     ) -> Call<'_, WriteOutcome> {
         self.perform(Action::Write, async move {
-            check_dimension(
-                &batch,
-                self.caller().service().settings().vecstore_dimension,
-            )?;
+            if let Some(dimension) = self.caller().service().settings().vecstore_dimension {
+                check_dimension(&batch, dimension)?;
+            }
             self.write_widening(
                 WriteBatch {
                     indexes_new_text: true,
@@ -67,13 +66,9 @@ impl Tenant {
     }
 }
 
-/// Checks that every list of numbers in `vector` has `dimension` of them, unless that is 0.
+/// Checks that every list of numbers in `vector` has `dimension` of them.
 fn check_dimension(batch: &WriteBatch, dimension: usize) -> Result<()> {
-    let operations = batch
-        .operations()
-        .into_iter()
-        .flatten()
-        .filter(|_| dimension > 0);
+    let operations = batch.operations().into_iter().flatten();
     for (name, value) in operations.flat_map(|operation| &operation.document.attributes) {
         if let (VECTOR, RawValue::Numbers { values, .. }) = (&**name, value)
             && values.len() != dimension

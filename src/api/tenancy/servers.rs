@@ -33,13 +33,13 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// With a `fixed_count` above 0, no heartbeat is written.
-    pub(super) fn new(engine: &Engine, fixed_count: u64) -> Self {
+    /// With a `fixed_count`, no heartbeat is written.
+    pub(super) fn new(engine: &Engine, fixed_count: Option<u64>) -> Self {
         Self {
             bucket: Arc::clone(engine.bucket()),
             entropy: Arc::clone(engine.entropy()),
-            is_count_fixed: fixed_count > 0,
-            count: AtomicU64::new(fixed_count.max(1)),
+            is_count_fixed: fixed_count.is_some(),
+            count: AtomicU64::new(fixed_count.unwrap_or(1)),
             own_heartbeat: Mutex::default(),
         }
     }

@@ -12,7 +12,7 @@ use super::tails::AttendOutcome;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::dirty;
 use crate::format::path::{self, DirtyKey};
-use crate::namespace::{World, flush_delay_ms};
+use crate::namespace::World;
 use crate::runtime::Shutdown;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::store::{GetOutcome, ListEntry, StoreError};
@@ -53,12 +53,11 @@ impl Finder {
     pub(super) fn new(jobs: Jobs, world: World, options: BackgroundOptions) -> Self {
         let now = world.clock.monotonic_ms();
         let interval_ms = options.interval_ms.max(1);
-        let flush_age_ms = flush_delay_ms(options.flush_age_ms);
         let mut finder = Self {
             node: world.entropy.next_u128(),
             own_hints: OwnHints::default(),
             schedule: Schedule::new(Delays {
-                age_ms: flush_age_ms,
+                age_ms: options.flush_age_ms,
                 slack_ms: interval_ms.saturating_mul(2),
                 retry_ms: interval_ms,
             }),
@@ -74,7 +73,6 @@ impl Finder {
             world,
             options: BackgroundOptions {
                 interval_ms,
-                flush_age_ms,
                 ..options
             },
         };

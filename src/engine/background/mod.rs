@@ -50,7 +50,7 @@ pub struct BackgroundOptions {
     pub reap_ms: u64,
     /// Idle time after which a namespace with nothing to flush is closed, milliseconds; 0 for never.
     pub idle_ms: u64,
-    /// Age at which rows are flushed, milliseconds; 0 for an hour. Same as the engine's setting.
+    /// Age at which rows are flushed, milliseconds. Same as the engine's setting.
     pub flush_age_ms: u64,
 }
 
@@ -62,7 +62,7 @@ impl Default for BackgroundOptions {
             sweep_ms: limits::SWEEP_MS,
             reap_ms: limits::GC_INTERVAL_MS,
             idle_ms: limits::IDLE_MS,
-            flush_age_ms: 0,
+            flush_age_ms: limits::FLUSH_AGE_MS,
         }
     }
 }

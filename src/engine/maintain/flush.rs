@@ -77,9 +77,9 @@ pub(crate) fn is_tail_full(namespace: &Namespace, view: &View) -> bool {
     let options = &namespace.shared.options;
     let slots = view.seq.0.saturating_sub(view.state.flushed_seq.0);
     let slots_max = match (options.flush_slots, namespace.shared.bucket.kind()) {
-        (0, StoreKind::Http) => limits::FLUSH_SLOTS_HTTP,
-        (0, StoreKind::Local | StoreKind::Memory) => limits::FLUSH_SLOTS_LOCAL,
-        (slots, _) => slots,
+        (None, StoreKind::Http) => limits::FLUSH_SLOTS_HTTP,
+        (None, StoreKind::Local | StoreKind::Memory) => limits::FLUSH_SLOTS_LOCAL,
+        (Some(slots), _) => slots,
     };
     view.tail.memory_bytes >= options.flush_bytes || slots >= slots_max
 }

@@ -89,7 +89,7 @@ impl Namespace {
     pub(crate) fn flushed_seq_if_due(&self, view: &View) -> Option<WalSeq> {
         let flushed_seq = flushed_seq_if_dirty(view)?;
         let options = &self.shared.options;
-        let is_promised = options.flush_age_ms > 0 || options.scales_to_zero;
+        let is_promised = options.flush_age_ms.is_some() || options.scales_to_zero;
         let pays = self.shared.bucket.kind() != StoreKind::Http
             || view.seq.0.saturating_sub(flushed_seq.0) >= limits::FLUSH_PAYS_SLOTS
             || view.tail.memory_bytes >= limits::REQUEST_PRICE_BYTES;

@@ -67,7 +67,6 @@ pub(crate) use self::node::{
 pub use self::node::{QuotaSource, WarmProgress, World};
 pub(crate) use self::node::{admit_creation, inherit_creation_guard};
 pub(crate) use self::open::{TailAnchor, TailLoad, load_tail, open_log, open_log_at};
-pub(crate) use self::options::flush_delay_ms;
 pub use self::options::{
     BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, VectorIndexOptions,
     WriteLimits,

@@ -34,10 +34,10 @@ pub struct EngineOptions {
     pub bulk_bytes: u64,
     /// Memory for the vectors and missing values that the engine adds to requests, bytes.
     pub growth_bytes: u64,
-    /// Number of unflushed slots that triggers a flush. 0 selects a default for the kind of store.
-    pub flush_slots: u64,
-    /// Maximum delay between a write and its flush, in milliseconds. 0 selects an hour, on a remote store only for a tail whose flush pays.
-    pub flush_age_ms: u64,
+    /// Number of unflushed slots that triggers a flush. `None` selects a default for the kind of store.
+    pub flush_slots: Option<u64>,
+    /// Maximum delay between a write and its flush, in milliseconds. `None` selects an hour, on a remote store only for a tail whose flush pays.
+    pub flush_age_ms: Option<u64>,
     /// Log block rotation for namespaces that this engine creates.
     pub rotation: Rotation,
     /// Newest log blocks retained after a flush, so that lagging nodes can catch up.
@@ -97,14 +97,6 @@ pub struct EngineOptions {
     pub model_endpoint: Option<Arc<dyn ModelEndpoint>>,
 }
 
-/// The delay that a setting of `flush.age` stands for, in milliseconds.
-pub(crate) fn flush_delay_ms(flush_age_ms: u64) -> u64 {
-    match flush_age_ms {
-        0 => limits::FLUSH_AGE_MS,
-        age_ms => age_ms,
-    }
-}
-
 /// Backup settings.
 #[derive(Debug, Clone, Default)]
 pub struct BackupOptions {
@@ -134,7 +126,7 @@ pub struct RemoteOptions {
 impl EngineOptions {
     /// The age at which a tail that awaits a flush is flushed, in milliseconds.
     pub(crate) fn flush_delay_ms(&self) -> u64 {
-        flush_delay_ms(self.flush_age_ms)
+        self.flush_age_ms.unwrap_or(limits::FLUSH_AGE_MS)
     }
 
     /// This node's own setting of a period, in milliseconds.
@@ -309,8 +301,8 @@ impl Default for EngineOptions {
             flush_bytes: limits::FLUSH_BYTES,
             bulk_bytes: limits::BULK_BYTES,
             growth_bytes: limits::INFLIGHT_BODY_BYTES,
-            flush_slots: 0,
-            flush_age_ms: 0,
+            flush_slots: None,
+            flush_age_ms: None,
             rotation: Rotation::default(),
             keep_blocks: limits::KEEP_BLOCKS,
             history_ms: limits::HISTORY_MS,

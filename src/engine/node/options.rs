@@ -11,6 +11,7 @@ use crate::lsm::{Policy, Rotation};
 use crate::runtime::memory::budgets;
 use crate::store::StoreOptions;
 use crate::store::cache::ReadRule;
+use crate::types::limits;
 
 pub(super) fn background_options(settings: &Settings) -> BackgroundOptions {
     let background = &settings.background;
@@ -20,7 +21,7 @@ pub(super) fn background_options(settings: &Settings) -> BackgroundOptions {
         sweep_ms: background.sweep_ms,
         reap_ms: settings.gc.interval_ms,
         idle_ms: background.idle_ms,
-        flush_age_ms: settings.flush.age_ms,
+        flush_age_ms: settings.flush.age_ms.unwrap_or(limits::FLUSH_AGE_MS),
     }
 }
 

@@ -91,7 +91,7 @@ struct Server {
 }
 
 impl Server {
-    fn new(store: &Arc<RemoteStore>, seed: u64, flush_age_ms: u64) -> Self {
+    fn new(store: &Arc<RemoteStore>, seed: u64, flush_age_ms: Option<u64>) -> Self {
         let requests = Arc::new(CountingLayer::new(Arc::clone(store) as _));
         let world = World {
             bucket: Arc::clone(&requests) as _,
@@ -116,7 +116,7 @@ impl Server {
     fn start_background(&self) -> Background {
         let options = BackgroundOptions {
             interval_ms: 10 * MINUTE_MS,
-            flush_age_ms: self.engine.shared.options.flush_age_ms,
+            flush_age_ms: self.engine.shared.options.flush_delay_ms(),
             ..BackgroundOptions::default()
         };
         (self.engine.jobs()).start(self.world.clone(), options, ModelLoading::AtStart)
@@ -159,7 +159,7 @@ impl Server {
 async fn namespace_with_a_write_an_hour_opens_in_six_round_trips_and_has_a_bounded_log_all_year() {
     const HOURS: u64 = 365 * 24;
     let store = RemoteStore::new();
-    let writer = Server::new(&store, 1, 0);
+    let writer = Server::new(&store, 1, None);
     let _background = writer.start_background();
     let slots_max =
         (limits::KEEP_BLOCKS + 1) * u64::from(writer.engine.shared.options.rotation.slots_max);
@@ -168,7 +168,7 @@ async fn namespace_with_a_write_an_hour_opens_in_six_round_trips_and_has_a_bound
         sleep_ms(HOUR_MS / 2).await;
         // A prime, so that the checks meet every length of the tail and of the last block.
         if hour % 11 == 0 {
-            let round_trips = Server::new(&store, 2 + hour, 0).find(hour).await;
+            let round_trips = Server::new(&store, 2 + hour, None).find(hour).await;
             assert!(round_trips <= 6, "hour {hour}: {round_trips} round trips");
             let n_slots = store.n_objects("/wal/").await;
             assert!(n_slots as u64 <= slots_max, "hour {hour}: {n_slots} slots");
@@ -182,13 +182,13 @@ async fn namespace_with_a_write_an_hour_opens_in_six_round_trips_and_has_a_bound
         requests.create + requests.put <= HOURS * 3 / 2,
         "{requests:?}"
     );
-    let stored_rows = rows(&Server::new(&store, 0, 0).engine).await;
+    let stored_rows = rows(&Server::new(&store, 0, None).engine).await;
     assert_eq!(stored_rows.len() as u64, HOURS);
 }
 
 #[tokio::test(start_paused = true)]
 async fn small_tail_is_flushed_by_age_only_if_the_age_is_set() {
-    for (flush_age_ms, n_unflushed_rows) in [(0, 1), (HOUR_MS, 0)] {
+    for (flush_age_ms, n_unflushed_rows) in [(None, 1), (Some(HOUR_MS), 0)] {
         let store = RemoteStore::new();
         let server = Server::new(&store, 1, flush_age_ms);
         let _background = server.start_background();
@@ -200,7 +200,7 @@ async fn small_tail_is_flushed_by_age_only_if_the_age_is_set() {
 
 #[tokio::test(start_paused = true)]
 async fn flush_for_a_poll_of_the_index_status_keeps_its_namespace_open() {
-    let server = Server::new(&RemoteStore::new(), 1, 0);
+    let server = Server::new(&RemoteStore::new(), 1, None);
     server.write(1).await;
     sleep_ms(MINUTE_MS).await;
     server.engine.admin().bring_up_to_date(&name());
@@ -213,7 +213,7 @@ async fn flush_for_a_poll_of_the_index_status_keeps_its_namespace_open() {
 async fn sweeps_rarely_list_a_settled_namespace_but_collect_the_files_of_its_deleted_branch() {
     const SWEEPS: u64 = 160;
     let store = RemoteStore::new();
-    let server = Server::new(&store, 1, 0);
+    let server = Server::new(&store, 1, None);
     let engine = &server.engine;
     let branch = NamespaceName::parse("branch").expect("a name");
     for is_first in [true, false] {
@@ -255,10 +255,10 @@ async fn sweeps_rarely_list_a_settled_namespace_but_collect_the_files_of_its_del
 #[tokio::test(start_paused = true)]
 async fn tail_whose_flush_pays_is_flushed_by_another_server_after_a_crash() {
     let store = RemoteStore::new();
-    let other = Server::new(&store, 2, 0);
+    let other = Server::new(&store, 2, None);
     let _background = other.start_background();
     {
-        let writer = Server::new(&store, 1, 0);
+        let writer = Server::new(&store, 1, None);
         let _background = writer.start_background();
         for id in 0..limits::FLUSH_PAYS_SLOTS {
             writer.write(id).await;
@@ -273,8 +273,8 @@ async fn tail_whose_flush_pays_is_flushed_by_another_server_after_a_crash() {
 #[tokio::test(start_paused = true)]
 async fn closed_namespace_shows_what_another_server_has_done_to_its_name() {
     let store = RemoteStore::new();
-    let actor = Server::new(&store, 1, 0);
-    let observer = Server::new(&store, 2, 0);
+    let actor = Server::new(&store, 1, None);
+    let observer = Server::new(&store, 2, None);
     let ids_after_closing = async || {
         observer.engine.jobs().close_idle(0);
         assert_eq!(observer.world.metrics.namespace.open_namespaces.get(), 0);

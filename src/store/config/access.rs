@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 
-use super::values::{KeyDigest, Price, key_digests, tier};
+use super::values::{KeyDigest, Price, key_digests, none_if_zero, tier};
 use crate::types::quota::Tier;
 
 /// `[auth]`: API keys.
@@ -74,8 +74,9 @@ pub struct QuotaSettings {
     /// The tier of namespaces, keys and tokens without quotas of their own. Default `enterprise`: unlimited.
     #[serde(deserialize_with = "tier")]
     pub default_tier: Tier,
-    /// The number of servers among which rates and concurrent queries are divided. Default 0: those that are running.
-    pub servers: u64,
+    /// The number of servers among which rates and concurrent queries are divided. Default none: those that are running.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub servers: Option<u64>,
 }
 
 /// `[usage]`: usage metering. Prices are in any one currency, and default to 0.

@@ -1,10 +1,11 @@
-//! The division of the memory limit. A budget whose setting is 0 gets a share of the limit.
+//! The division of the memory limit. A budget that is not set gets a share of the limit.
 //!
 //! The shares add up to more than the limit, so `runtime/memory_limit.rs` watches the real use.
 
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
+use super::values::none_if_zero;
 use crate::types::limits;
 
 /// The share of one namespace's full tail. A flush takes about three times the tail.
@@ -18,8 +19,9 @@ const TINY_LIMIT_BYTES: u64 = 2 << 30;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemorySettings {
-    /// Limit of a server's resident memory, of which the other budgets are shares, bytes. Default 0: the container's or the machine's.
-    pub limit_bytes: u64,
+    /// Limit of a server's resident memory, of which the other budgets are shares, bytes. Default none: the container's or the machine's.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub limit_bytes: Option<u64>,
 }
 
 /// The budgets of a node, all in bytes.
@@ -49,14 +51,10 @@ pub struct Budgets {
     pub index_build_bytes: u64,
 }
 
-fn setting_or(setting: u64, default: u64) -> u64 {
-    if setting == 0 { default } else { setting }
-}
-
 impl Budgets {
     /// Resolves the settings of a process whose container or machine has `available_bytes`.
     pub fn new(settings: &Settings, available_bytes: u64) -> Self {
-        let limit_bytes = setting_or(settings.memory.limit_bytes, available_bytes);
+        let limit_bytes = settings.memory.limit_bytes.unwrap_or(available_bytes);
         let shared_bytes = limit_bytes.max(limits::MEMORY_LIMIT_BYTES_MIN);
         let share = |divisor: u64, max_bytes: u64| (shared_bytes / divisor).min(max_bytes);
         let bulk_divisor = if shared_bytes < SMALL_LIMIT_BYTES {
@@ -72,34 +70,41 @@ impl Budgets {
         let tail = &settings.tail;
         // A default never contradicts a size of the tail that is set.
         let default_tail_bytes =
-            share(TAIL_DIVISOR, limits::TAIL_BYTES_MAX).min(setting_or(tail.node_bytes, u64::MAX));
-        let tail_max_bytes = setting_or(tail.max_bytes, default_tail_bytes.max(tail.slow_bytes));
+            share(TAIL_DIVISOR, limits::TAIL_BYTES_MAX).min(tail.node_bytes.unwrap_or(u64::MAX));
+        let tail_max_bytes = tail
+            .max_bytes
+            .unwrap_or(default_tail_bytes.max(tail.slow_bytes.unwrap_or(0)));
         let default_slow_bytes =
             share(2 * TAIL_DIVISOR, limits::TAIL_BYTES_SLOW).min(tail_max_bytes);
         Self {
             limit_bytes,
-            cache_bytes: setting_or(settings.cache.memory_bytes, shared_bytes / 2),
-            query_bytes: setting_or(settings.query.memory_bytes, shared_bytes / 4),
-            body_bytes: setting_or(
-                settings.server.max_inflight_body_bytes,
-                share(4, limits::INFLIGHT_BODY_BYTES),
-            ),
-            flush_bytes: setting_or(
-                settings.flush.bytes,
-                share(4 * TAIL_DIVISOR, limits::FLUSH_BYTES),
-            ),
-            tail_slow_bytes: setting_or(tail.slow_bytes, default_slow_bytes),
+            cache_bytes: settings.cache.memory_bytes.unwrap_or(shared_bytes / 2),
+            query_bytes: settings.query.memory_bytes.unwrap_or(shared_bytes / 4),
+            body_bytes: settings
+                .server
+                .max_inflight_body_bytes
+                .unwrap_or(share(4, limits::INFLIGHT_BODY_BYTES)),
+            flush_bytes: settings
+                .flush
+                .bytes
+                .unwrap_or(share(4 * TAIL_DIVISOR, limits::FLUSH_BYTES)),
+            tail_slow_bytes: tail.slow_bytes.unwrap_or(default_slow_bytes),
             tail_max_bytes,
-            node_tail_bytes: setting_or(tail.node_bytes, (shared_bytes / 4).max(tail_max_bytes)),
-            bulk_bytes: setting_or(settings.bulk.memory_bytes, shared_bytes / bulk_divisor),
-            segment_bytes: setting_or(
-                settings.compaction.target_bytes,
-                share(segment_divisor, limits::COMPACTION_TARGET_BYTES),
-            ),
-            index_build_bytes: setting_or(
-                settings.vector_index.build_bytes,
-                share(8, limits::VECTOR_INDEX_BUILD_BYTES),
-            ),
+            node_tail_bytes: tail
+                .node_bytes
+                .unwrap_or((shared_bytes / 4).max(tail_max_bytes)),
+            bulk_bytes: settings
+                .bulk
+                .memory_bytes
+                .unwrap_or(shared_bytes / bulk_divisor),
+            segment_bytes: settings
+                .compaction
+                .target_bytes
+                .unwrap_or(share(segment_divisor, limits::COMPACTION_TARGET_BYTES)),
+            index_build_bytes: settings
+                .vector_index
+                .build_bytes
+                .unwrap_or(share(8, limits::VECTOR_INDEX_BUILD_BYTES)),
         }
     }
 
@@ -146,9 +151,9 @@ mod tests {
         let small_machine = Budgets::new(&settings, 1 << 30);
         assert_eq!(small_machine.cache_bytes, 512 * MIB);
         assert_eq!(small_machine.segment_bytes, 32 * MIB);
-        settings.memory.limit_bytes = 1 << 30;
+        settings.memory.limit_bytes = Some(1 << 30);
         assert_eq!(Budgets::new(&settings, 64 << 30), small_machine);
-        settings.cache.memory_bytes = 900 * MIB;
+        settings.cache.memory_bytes = Some(900 * MIB);
         let expected = Budgets {
             cache_bytes: 900 * MIB,
             ..small_machine
@@ -166,7 +171,7 @@ mod tests {
                     .is_empty()
             );
         }
-        settings.compaction.target_bytes = 256 * MIB;
+        settings.compaction.target_bytes = Some(256 * MIB);
         let oversized = Budgets::new(&settings, 1 << 30).oversized_settings();
         assert_eq!(oversized, ["compaction.target_size"]);
     }
@@ -181,7 +186,7 @@ mod tests {
                     &mut tail.slow_bytes,
                     &mut tail.max_bytes,
                     &mut tail.node_bytes,
-                ][position] = bytes;
+                ][position] = Some(bytes);
                 let budgets = Budgets::new(&settings, 1 << 30);
                 let sizes = [
                     budgets.tail_slow_bytes,

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 
+use super::values::none_if_zero;
 use crate::types::role::ServerRole;
 
 /// `[fleet]`: the servers of one bucket.
@@ -16,6 +17,7 @@ pub struct FleetSettings {
     pub role: ServerRole,
     /// The name or IP address at which the others reach it. Default none: that of `server.listen`, or else of the default route.
     pub advertise_host: Option<String>,
-    /// The port at which they reach it. Default 0: that of `server.listen`.
-    pub advertise_port: u16,
+    /// The port at which they reach it. Default none: that of `server.listen`.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub advertise_port: Option<u16>,
 }

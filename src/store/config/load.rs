@@ -140,11 +140,12 @@ fn adapt_to_platform(
     environment: &[(OsString, OsString)],
 ) -> Result<(), String> {
     settings.fleet.enabled = false;
-    settings.quota.servers = settings.quota.servers.max(1);
-    if settings.flush.slots == 0 {
-        // Each start reads the unflushed commits.
-        settings.flush.slots = limits::BLOCK_SLOTS_MAX.into();
-    }
+    settings.quota.servers.get_or_insert(1);
+    // Each start reads the unflushed commits.
+    settings
+        .flush
+        .slots
+        .get_or_insert(limits::BLOCK_SLOTS_MAX.into());
     let Some((_, port)) = environment.iter().find(|(name, _)| name == "PORT") else {
         return Ok(());
     };

@@ -10,7 +10,7 @@ use smart_default::SmartDefault;
 use url::{Host, Url};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::values::Secret;
+use super::values::{Secret, none_if_zero};
 use crate::types::embedding::ModelIdentity;
 use crate::types::limits;
 
@@ -118,8 +118,9 @@ pub struct ModelSettings {
     /// The pooling of a local model.
     #[default(PoolingMode::Auto)]
     pub pooling: PoolingMode,
-    /// Tokens at which a local model cuts a text. Default 0: as its files say.
-    pub max_tokens: u32,
+    /// Tokens at which a local model cuts a text. Default none: as its files say.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub max_tokens: Option<u32>,
     /// The folder that keeps downloads. Default: `elacsym/models` in the user's cache folder.
     pub download_dir: Option<String>,
 }
@@ -207,7 +208,7 @@ impl ModelSettings {
             revision: Some("751bff37182d3f1213fa05d7196b954e230abad9".to_owned()),
             dims: 384,
             pooling: PoolingMode::Mean,
-            max_tokens: 256,
+            max_tokens: Some(256),
             ..Self::default()
         }
     }
@@ -331,7 +332,7 @@ impl ModelSettings {
             ("path", self.path.is_some()),
             ("file", self.file.is_some()),
             ("pooling", self.pooling != PoolingMode::Auto),
-            ("max_tokens", self.max_tokens > 0),
+            ("max_tokens", self.max_tokens.is_some()),
         ] {
             require(is_local || !is_set, key, "needs `api` `local`");
         }

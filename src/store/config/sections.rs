@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use smart_default::SmartDefault;
 
-use super::values::{Freshness, LogFormat, Secret};
+use super::values::{Freshness, LogFormat, Secret, none_if_zero};
 use crate::types::limits;
 
 pub use super::server::ServerSettings;
@@ -103,26 +103,32 @@ pub struct WalSettings {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TailSettings {
-    /// Tail size at which a namespace's writes are throttled, bytes. Default 0: two flushes behind.
-    pub slow_bytes: u64,
-    /// Tail size at which a namespace's writes are rejected, bytes. Default 0: four flushes behind, since queries scan the tail.
-    pub max_bytes: u64,
-    /// Limit for all tails combined, bytes. Default 0: a share of the memory limit.
-    pub node_bytes: u64,
+    /// Tail size at which a namespace's writes are throttled, bytes. Default none: two flushes behind.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub slow_bytes: Option<u64>,
+    /// Tail size at which a namespace's writes are rejected, bytes. Default none: four flushes behind, since queries scan the tail.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub max_bytes: Option<u64>,
+    /// Limit for all tails combined, bytes. Default none: a share of the memory limit.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub node_bytes: Option<u64>,
 }
 
 /// `[flush]`: flush triggers.
 #[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FlushSettings {
-    /// Tail size that triggers a flush, bytes. Default 0: a share of the memory limit, up to the size of an efficient segment.
-    pub bytes: u64,
-    /// Unflushed commits that trigger a flush, which bounds log replay on open. Default 0: 2,048 for HTTP stores,
+    /// Tail size that triggers a flush, bytes. Default none: a share of the memory limit, up to the size of an efficient segment.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub bytes: Option<u64>,
+    /// Unflushed commits that trigger a flush, which bounds log replay on open. Default none: 2,048 for HTTP stores,
     /// 16,384 on a local disk.
-    pub slots: u64,
-    /// Maximum delay between a write and its flush, milliseconds. Default 0: an hour, but on a remote store only for a tail
+    #[serde(deserialize_with = "none_if_zero")]
+    pub slots: Option<u64>,
+    /// Maximum delay between a write and its flush, milliseconds. Default none: an hour, but on a remote store only for a tail
     /// whose flush pays.
-    pub age_ms: u64,
+    #[serde(deserialize_with = "none_if_zero")]
+    pub age_ms: Option<u64>,
     /// Newest log blocks retained after a flush. Default 2: lagging nodes catch up from them.
     #[default(limits::KEEP_BLOCKS)]
     pub keep_blocks: u64,
@@ -136,9 +142,10 @@ pub struct FlushSettings {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BulkSettings {
-    /// Memory budget for segments buffered and written by bulk loads, bytes. Default 0: a quarter of memory, so that a load on a
+    /// Memory budget for segments buffered and written by bulk loads, bytes. Default none: a quarter of memory, so that a load on a
     /// large machine leaves little to merge.
-    pub memory_bytes: u64,
+    #[serde(deserialize_with = "none_if_zero")]
+    pub memory_bytes: Option<u64>,
 }
 
 /// `[retention]`: retention of historical states.
@@ -204,8 +211,9 @@ pub struct CompactionSettings {
     /// Maximum number of segments below half the target size; beyond it they are merged regardless of size. Default 16.
     #[default(limits::COMPACTION_SEGMENTS_MAX)]
     pub max_segments: usize,
-    /// Target segment size, logical bytes. Default 0: a share of the memory limit, since a merge needs several times the size.
-    pub target_bytes: u64,
+    /// Target segment size, logical bytes. Default none: a share of the memory limit, since a merge needs several times the size.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub target_bytes: Option<u64>,
     /// Target rows per segment. Default 1,000,000.
     #[default(limits::COMPACTION_TARGET_ROWS)]
     pub target_rows: u64,
@@ -227,8 +235,9 @@ pub struct VectorIndexSettings {
     /// Minimum rows of an index. Default 8,192: fewer are searched about as fast segment by segment.
     #[default(limits::VECTOR_INDEX_ROWS_MIN)]
     pub min_rows: u64,
-    /// Working memory of a build, bytes. Default 0: a share of the memory limit. Less makes smaller partitions.
-    pub build_bytes: u64,
+    /// Working memory of a build, bytes. Default none: a share of the memory limit. Less makes smaller partitions.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub build_bytes: Option<u64>,
     /// Rows in a partition. Default 1,048,576.
     #[default(limits::VECTOR_INDEX_PARTITION_ROWS)]
     pub partition_rows: u64,
@@ -293,9 +302,10 @@ pub struct MaintenanceSettings {
 #[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CacheSettings {
-    /// Memory cache size, bytes: three quarters for blocks, one for footers. Default 0: half the machine's memory or
+    /// Memory cache size, bytes: three quarters for blocks, one for footers. Default none: half the machine's memory or
     /// container limit, since a query whose codes do not fit costs ten times as much.
-    pub memory_bytes: u64,
+    #[serde(deserialize_with = "none_if_zero")]
+    pub memory_bytes: Option<u64>,
     /// Directory of the disk cache. Default none: a server on a remote store takes one below `disk_pool`.
     pub disk_path: Option<String>,
     /// The place of default disk caches, in the user's cache folder. None in Kubernetes, which evicts a pod that exceeds a limit that
@@ -321,7 +331,8 @@ pub struct QuerySettings {
     /// Default 800: clients are better off retrying elsewhere.
     #[default(800)]
     pub max_queue_ms: u64,
-    /// Memory budget for columns and documents read by running queries, bytes; a query waits for its share. Default 0:
+    /// Memory budget for columns and documents read by running queries, bytes; a query waits for its share. Default none:
     /// a quarter of memory.
-    pub memory_bytes: u64,
+    #[serde(deserialize_with = "none_if_zero")]
+    pub memory_bytes: Option<u64>,
 }

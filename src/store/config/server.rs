@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Deserializer, Serialize};
 use smart_default::SmartDefault;
 
-use super::values::{ConsoleMode, address, parse_scalar};
+use super::values::{ConsoleMode, address, none_if_zero, parse_scalar};
 use crate::types::limits;
 
 const DEFAULT_GRPC_PORT: u16 = 50_051;
@@ -23,9 +23,10 @@ pub struct ServerSettings {
     /// Maximum request body size, bytes, both as sent and decoded. Default: the hard limit, which it may not exceed.
     #[default(limits::REQUEST_BODY_BYTES_MAX as u64)]
     pub max_body_bytes: u64,
-    /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 0: a share of the
+    /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default none: a share of the
     /// memory limit.
-    pub max_inflight_body_bytes: u64,
+    #[serde(deserialize_with = "none_if_zero")]
+    pub max_inflight_body_bytes: Option<u64>,
     /// Temporary files of all Parquet and Arrow uploads together, bytes. Default 32 GiB: several of the largest shards that
     /// data sets come in.
     #[default(32 << 30)]
@@ -75,8 +76,9 @@ pub struct ServerSettings {
     pub replication_status: bool,
     /// Whether `GET /admin/namespaces` returns an object, as in VecStore's guide. Default no: a bare list, as from its server.
     pub vecstore_wrap_list: bool,
-    /// The dimensions of VecStore's records. Default 0: those of each namespace's first vector.
-    pub vecstore_dimension: usize,
+    /// The dimensions of VecStore's records. Default none: those of each namespace's first vector.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub vecstore_dimension: Option<usize>,
 }
 
 impl ServerSettings {

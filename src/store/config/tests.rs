@@ -255,8 +255,17 @@ fn numbers_in_the_file_accept_underscores_and_radix_prefixes() {
     let settings = from_file("[tail]\nslow_bytes = 1_000\nmax_bytes = 0x800").expect("valid");
     assert_eq!(
         (settings.tail.slow_bytes, settings.tail.max_bytes),
-        (1_000, 2_048)
+        (Some(1_000), Some(2_048))
     );
+}
+
+#[test]
+fn zero_in_a_later_source_returns_a_setting_to_the_choice_of_the_program() {
+    let file = Some(("node.toml", "[flush]\nslots = 5\nage = \"1s\""));
+    let flags = [("flush.slots", "0"), ("flush.age", "0s")]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let flush = resolve(file, [], &flags).expect("valid").flush;
+    assert_eq!((flush.slots, flush.age_ms), (None, None));
 }
 
 #[test]

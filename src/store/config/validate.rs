@@ -2,7 +2,7 @@
 
 use super::{
     AuthSettings, CacheSettings, CompactionSettings, MemorySettings, RemoteSettings,
-    ServerSettings, Settings, StorageSettings, TailSettings, VectorIndexSettings,
+    ServerSettings, Settings, StorageSettings, TailSettings,
 };
 use crate::types::limits;
 
@@ -25,9 +25,8 @@ pub fn violations(settings: &Settings) -> Vec<String> {
         ));
     }
     check_tail(&settings.tail, &mut problems);
-    check_compaction(&settings.compaction, &mut problems);
+    check_ranges(settings, &mut problems);
     check_compaction_rate(&settings.compaction, &mut problems);
-    check_vector_index(&settings.vector_index, &mut problems);
     check_cache(&settings.cache, &mut problems);
     check_memory(&settings.memory, &mut problems);
     check_remote(&settings.remote, &mut problems);
@@ -249,11 +248,13 @@ fn check_bodies(server: &ServerSettings, problems: &mut Vec<String>) {
             server.max_body_bytes
         ));
     }
-    if (1..server.max_body_bytes).contains(&server.max_inflight_body_bytes) {
+    if let Some(bytes) = server.max_inflight_body_bytes
+        && bytes < server.max_body_bytes
+    {
         problems.push(format!(
             "`server.max_inflight_body_size` is too small for one body: expected 0 or at least \
-             `server.max_body_size` = {}, found {}",
-            server.max_body_bytes, server.max_inflight_body_bytes
+             `server.max_body_size` = {}, found {bytes}",
+            server.max_body_bytes
         ));
     }
 }
@@ -293,58 +294,47 @@ fn check_storage(storage: &StorageSettings, problems: &mut Vec<String>) {
 }
 
 fn check_tail(tail: &TailSettings, problems: &mut Vec<String>) {
-    if tail.max_bytes != 0 && tail.slow_bytes > tail.max_bytes {
+    let Some(max_bytes) = tail.max_bytes else {
+        return;
+    };
+    if let Some(bytes) = tail.slow_bytes.filter(|bytes| *bytes > max_bytes) {
         problems.push(format!(
-            "`tail.slow_size` is above `tail.max_size`: expected at most {}, found {}",
-            tail.max_bytes, tail.slow_bytes
+            "`tail.slow_size` is above `tail.max_size`: expected at most {max_bytes}, found {bytes}"
         ));
     }
-    if tail.node_bytes != 0 && tail.node_bytes < tail.max_bytes {
+    if let Some(bytes) = tail.node_bytes.filter(|bytes| *bytes < max_bytes) {
         problems.push(format!(
             "`tail.node_size` is too small for one full tail: expected 0 or at least \
-             `tail.max_size` = {}, found {}",
-            tail.max_bytes, tail.node_bytes
+             `tail.max_size` = {max_bytes}, found {bytes}"
         ));
     }
 }
 
-fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>) {
-    let bounded_settings = [
-        ("fan_in", compaction.fan_in as u64, 2, 64),
-        ("max_segments", compaction.max_segments as u64, 2, 1_000),
-        ("target_size", compaction.target_bytes, 1 << 20, 1 << 32),
-        (
-            "target_rows",
-            compaction.target_rows,
-            1_000,
-            limits::SEGMENT_ROWS_MAX / 2,
-        ),
-        ("dead_percent", compaction.dead_percent, 1, 100),
-    ];
-    for (name, value, min, max) in bounded_settings {
-        let is_share_of_memory = name == "target_size" && value == 0;
-        if !is_share_of_memory && !(min..=max).contains(&value) {
+fn check_ranges(settings: &Settings, problems: &mut Vec<String>) {
+    let mut check = |name: &str, value: Option<u64>, min: u64, max: u64| {
+        if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
             problems.push(format!(
-                "`compaction.{name}` is out of range: expected {min} to {max}, found {value}"
+                "`{name}` is out of range: expected {min} to {max}, found {value}"
             ));
         }
-    }
-}
-
-fn check_vector_index(index: &VectorIndexSettings, problems: &mut Vec<String>) {
-    let bounded_settings = [
-        ("min_rows", index.min_rows, 1, 100_000),
-        ("build_memory", index.build_bytes, 16 << 20, 64 << 30),
-        ("partition_rows", index.partition_rows, 256, 1 << 26),
-    ];
-    for (name, value, min, max) in bounded_settings {
-        let is_share_of_memory = name == "build_memory" && value == 0;
-        if !is_share_of_memory && !(min..=max).contains(&value) {
-            problems.push(format!(
-                "`vector_index.{name}` is out of range: expected {min} to {max}, found {value}"
-            ));
-        }
-    }
+    };
+    let compaction = &settings.compaction;
+    let max_segments = Some(compaction.max_segments as u64);
+    let target_bytes = compaction.target_bytes;
+    let target_rows = Some(compaction.target_rows);
+    let dead_percent = Some(compaction.dead_percent);
+    let max_rows = limits::SEGMENT_ROWS_MAX / 2;
+    check("compaction.fan_in", Some(compaction.fan_in as u64), 2, 64);
+    check("compaction.max_segments", max_segments, 2, 1_000);
+    check("compaction.target_size", target_bytes, 1 << 20, 1 << 32);
+    check("compaction.target_rows", target_rows, 1_000, max_rows);
+    check("compaction.dead_percent", dead_percent, 1, 100);
+    let index = &settings.vector_index;
+    let build_bytes = index.build_bytes;
+    let partition_rows = Some(index.partition_rows);
+    check("vector_index.min_rows", Some(index.min_rows), 1, 100_000);
+    check("vector_index.build_memory", build_bytes, 16 << 20, 64 << 30);
+    check("vector_index.partition_rows", partition_rows, 256, 1 << 26);
 }
 
 fn check_compaction_rate(compaction: &CompactionSettings, problems: &mut Vec<String>) {
@@ -358,21 +348,19 @@ fn check_compaction_rate(compaction: &CompactionSettings, problems: &mut Vec<Str
 
 fn check_memory(memory: &MemorySettings, problems: &mut Vec<String>) {
     let min = limits::MEMORY_LIMIT_BYTES_MIN;
-    if (1..min).contains(&memory.limit_bytes) {
+    if let Some(bytes) = memory.limit_bytes.filter(|bytes| *bytes < min) {
         problems.push(format!(
-            "`memory.limit` is too small: expected `0B` or at least `{}MiB`, found {} bytes",
-            min >> 20,
-            memory.limit_bytes
+            "`memory.limit` is too small: expected `0B` or at least `{}MiB`, found {bytes} bytes",
+            min >> 20
         ));
     }
 }
 
 fn check_cache(cache: &CacheSettings, problems: &mut Vec<String>) {
     let min = limits::CACHE_BYTES_MIN;
-    if cache.memory_bytes != 0 && cache.memory_bytes < min {
+    if let Some(bytes) = cache.memory_bytes.filter(|bytes| *bytes < min) {
         problems.push(format!(
-            "`cache.memory` is too small: expected 0 or at least {min}, found {}",
-            cache.memory_bytes
+            "`cache.memory` is too small: expected 0 or at least {min}, found {bytes}"
         ));
     }
     let min = limits::CACHE_DISK_BYTES_MIN;

@@ -163,6 +163,13 @@ fn decode_hex(digits: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
+/// Reads a number for which users write 0 to leave the choice to the program.
+pub(super) fn none_if_zero<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default + PartialEq>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    Ok(Some(T::deserialize(deserializer)?).filter(|number| *number != T::default()))
+}
+
 /// Reads digests. A key pasted in place of its digest must not reach a log.
 pub(super) fn key_digests<'de, D: Deserializer<'de>>(
     deserializer: D,

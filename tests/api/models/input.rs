@@ -11,7 +11,7 @@ use crate::rig::Rig;
 async fn load_tells_of_the_texts_that_the_model_does_not_read_whole() {
     let folder = tempfile::tempdir().expect("a folder");
     let model = ModelSettings {
-        max_tokens: 8,
+        max_tokens: Some(8),
         ..in_folder(folder.path(), &files(graph(&TABLE, 2)))
     };
     let rig = Rig::with(|options| options.models = vec![model.clone()]);

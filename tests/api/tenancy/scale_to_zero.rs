@@ -19,7 +19,7 @@ async fn server(rig: Rig) -> Server {
 
 fn rig() -> Rig {
     Rig::with(|options| {
-        (options.scales_to_zero, options.flush_slots) = (true, 8);
+        (options.scales_to_zero, options.flush_slots) = (true, Some(8));
         options.compaction.policy.fan_in = 2;
     })
 }

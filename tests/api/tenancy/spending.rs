@@ -399,7 +399,7 @@ async fn backfill_waits_for_its_tokens() {
 #[tokio::test]
 async fn servers_divide_a_token_quota() {
     let (rig, _provider) = start().await;
-    let mut first = Server::with_rig(rig, |settings| settings.quota.servers = 2).await;
+    let mut first = Server::with_rig(rig, |settings| settings.quota.servers = Some(2)).await;
     first.create("t", json!({"max_tokens_per_hour": 4})).await;
     let second = first.another().await;
     for (server, texts) in [(&first, ["a", "b"]), (&second, ["c", "d"])] {

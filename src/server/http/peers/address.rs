@@ -24,7 +24,7 @@ pub(crate) fn own_record(
     Ok(ServerRecord {
         id: identity.id,
         host,
-        port: NonZeroU16::new(settings.advertise_port).or(NonZeroU16::new(socket.port())),
+        port: NonZeroU16::new(settings.advertise_port.unwrap_or(socket.port())),
         role: settings.role,
         public_key: identity.public_key(),
     })

@@ -44,7 +44,7 @@ fn config_file_environment_and_flags_accept_durations_and_sizes() {
     ] {
         let settings = result.expect("valid");
         assert_eq!(settings.background.sweep_ms, 7_200_000);
-        assert_eq!(settings.cache.memory_bytes, 512 << 20);
+        assert_eq!(settings.cache.memory_bytes, Some(512 << 20));
     }
 }
 
@@ -200,8 +200,8 @@ fn flag_and_environment_precedence_holds_across_aliases_of_a_setting() {
     .map(|(name, value)| (OsString::from(name), OsString::from(value)));
     let flags = [("gc.interval".to_owned(), "3s".to_owned())];
     let settings = resolve(Some(("node.toml", file)), environment, &flags).expect("valid");
-    assert_eq!(settings.flush.age_ms, 2);
-    assert_eq!(settings.flush.bytes, 2_048);
+    assert_eq!(settings.flush.age_ms, Some(2));
+    assert_eq!(settings.flush.bytes, Some(2_048));
     assert_eq!(settings.gc.interval_ms, 3_000);
 }
 

@@ -147,7 +147,7 @@ impl Layout {
         let graph = find_graph(settings, |name| folder.join(name).is_file())?;
         let sentence_config = read_json(folder, SENTENCE_CONFIG)?;
         let limits = [
-            Some(settings.max_tokens.into()),
+            settings.max_tokens.map(u64::from),
             sentence_config["max_seq_length"].as_u64(),
             read_json(folder, TOKENIZER_CONFIG)?["model_max_length"].as_u64(),
         ];
