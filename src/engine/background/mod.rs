@@ -23,6 +23,7 @@ use std::sync::Arc;
 use futures::future;
 
 use crate::catalog::Catalog;
+use crate::config::Settings;
 use crate::history::backup::Backups;
 use crate::namespace::{NodeState, World};
 use crate::runtime::tasks::Tasks;
@@ -54,16 +55,23 @@ pub struct BackgroundOptions {
     pub flush_age_ms: u64,
 }
 
+impl From<&Settings> for BackgroundOptions {
+    fn from(settings: &Settings) -> Self {
+        let background = &settings.background;
+        Self {
+            find: background.find,
+            interval_ms: background.interval_ms,
+            sweep_ms: background.sweep_ms,
+            reap_ms: settings.gc.interval_ms,
+            idle_ms: background.idle_ms,
+            flush_age_ms: settings.flush.age_ms.unwrap_or(limits::FLUSH_AGE_MS),
+        }
+    }
+}
+
 impl Default for BackgroundOptions {
     fn default() -> Self {
-        Self {
-            find: true,
-            interval_ms: limits::FIND_INTERVAL_MS,
-            sweep_ms: limits::SWEEP_MS,
-            reap_ms: limits::GC_INTERVAL_MS,
-            idle_ms: limits::IDLE_MS,
-            flush_age_ms: limits::FLUSH_AGE_MS,
-        }
+        Self::from(&Settings::default())
     }
 }
 

@@ -1,5 +1,7 @@
 //! Engine options and per-write limits.
 
+mod from_settings;
+
 use std::sync::Arc;
 
 use crate::config::{EncryptionSettings, ModelSettings};
@@ -243,29 +245,7 @@ impl Default for VectorIndexOptions {
 }
 
 /// Garbage collection settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct GarbageCollection {
-    /// Whether this node collects automatically.
-    pub enabled: bool,
-    /// Delay after objects are replaced, and between passes, in milliseconds.
-    pub interval_ms: u64,
-    /// Time without an upload after which a claim is aborted, in milliseconds on the store's clock. Too short a time only
-    /// wastes the claimed work.
-    pub claim_grace_ms: u64,
-    /// The undelete period, in milliseconds on the store's clock.
-    pub undelete_grace_ms: u64,
-}
-
-impl Default for GarbageCollection {
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            interval_ms: limits::GC_INTERVAL_MS,
-            claim_grace_ms: limits::GC_CLAIM_GRACE_MS,
-            undelete_grace_ms: limits::UNDELETE_GRACE_MS,
-        }
-    }
-}
+pub type GarbageCollection = crate::config::GcSettings;
 
 /// Limits on the stored data that one write may change. Only tests lower them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -288,47 +268,20 @@ impl Default for WriteLimits {
     }
 }
 
+/// The default settings on a machine of 4 GiB, for an engine without a node: a smaller cache, and no requests that only a node needs.
 impl Default for EngineOptions {
     fn default() -> Self {
+        let settings = crate::config::Settings::default();
+        let budgets = crate::config::Budgets::new(&settings, 4 << 30);
         Self {
-            always_check_anchor: false,
             format_level: NEWEST_LEVEL,
-            maintenance_ms: limits::MAINTENANCE_SECONDS * 1_000,
-            expiry_grace_ms: limits::EXPIRY_GRACE_SECONDS * 1_000,
-            tail_slow_bytes: limits::TAIL_BYTES_SLOW,
-            tail_max_bytes: limits::TAIL_BYTES_MAX,
-            node_tail_bytes: 4 * limits::TAIL_BYTES_MAX,
-            flush_bytes: limits::FLUSH_BYTES,
             bulk_bytes: limits::BULK_BYTES,
-            growth_bytes: limits::INFLIGHT_BODY_BYTES,
-            flush_slots: None,
-            flush_age_ms: None,
-            rotation: Rotation::default(),
-            keep_blocks: limits::KEEP_BLOCKS,
-            history_ms: limits::HISTORY_MS,
-            obeys_retention_record: false,
-            max_log_bytes: 0,
-            erasure_deadline: None,
-            scales_to_zero: false,
-            encryption: EncryptionSettings::default(),
-            claim_patience_ms: limits::CLAIM_PATIENCE_MS,
-            compaction: Compaction::default(),
-            vector_index: VectorIndexOptions::default(),
-            gc: GarbageCollection::default(),
-            open_namespaces_max: limits::OPEN_NAMESPACES_MAX,
             cache_bytes: limits::CACHE_BYTES_DEFAULT_MAX,
-            request_price_bytes: limits::REQUEST_PRICE_BYTES,
             result_cache_bytes: 0,
-            max_concurrent_queries: 64,
-            query_bytes: limits::QUERY_BYTES_DEFAULT,
-            query_queue_ms: 800,
-            write_limits: WriteLimits::default(),
-            per_namespace_metrics: false,
+            obeys_retention_record: false,
             takes_census: false,
             backup: BackupOptions::default(),
-            remote: RemoteOptions::default(),
-            models: Vec::new(),
-            model_endpoint: None,
+            ..Self::new(&settings, budgets, RemoteOptions::default())
         }
     }
 }

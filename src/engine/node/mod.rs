@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 #[cfg(not(feature = "disk-cache"))]
 use self::no_disk_cache as disk_cache;
-use self::options::{background_options, engine_options};
-use crate::background::Background;
+use self::options::remote_options;
+use crate::background::{Background, BackgroundOptions};
 use crate::boxed;
 use crate::config::Settings;
-use crate::engine::{Engine, ModelLoading, World};
+use crate::engine::{Engine, EngineOptions, ModelLoading, World};
 use crate::error::Result;
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::tasks::Tasks;
@@ -87,8 +87,13 @@ impl Node {
             compute: Arc::new(compute),
             metrics: Arc::clone(&node_parts.metrics),
         };
+        let options = EngineOptions::new(
+            settings,
+            memory::budgets(settings),
+            remote_options(settings),
+        );
         Ok(Self {
-            engine: Engine::new(world.clone(), engine_options(settings)),
+            engine: Engine::new(world.clone(), options),
             world,
             background: None,
             sweeper: Tasks::default(),
@@ -143,7 +148,7 @@ impl Node {
         if settings.server.scale_to_zero {
             return;
         }
-        let options = background_options(settings);
+        let options = BackgroundOptions::from(settings);
         self.background = Some(
             self.engine
                 .jobs()

@@ -244,7 +244,7 @@ pub struct VectorIndexSettings {
 }
 
 /// `[gc]`: garbage collection of unreferenced objects.
-#[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GcSettings {
     /// Whether the node collects garbage automatically. Default yes.
