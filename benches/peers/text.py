@@ -24,7 +24,6 @@ import typing
 from functools import partial
 
 import numpy as np
-from libraries import loaded
 from vectors.processes import cpu_seconds, memory, started, timed
 from vectors.server import Server
 
@@ -63,14 +62,13 @@ def index_alone(program, documents):
     print(f"  elacsym makes the text index alone in {float(made.stdout):.2f} s, on one thread", flush=True)
 
 
-class Raw:
-    """The size that libraries.loaded compares files with."""
-
-    def __init__(self, documents):
-        self.count, self.nbytes = len(documents), sum(len(text.encode()) for _, text in documents)
-
-    def __len__(self):
-        return self.count
+def print_load(name, documents, taken, cpu, peak, files):
+    raw_bytes = sum(len(text.encode()) for _, text in documents)
+    print(
+        f"  {name:<24} loaded and indexed in {taken:6.1f} s ({len(documents) / taken:6.0f} rows/s, {cpu:6.1f} s of CPU), "
+        f"peak {peak:4.0f} MB, " + (f"files {files / raw_bytes:.2f} x raw" if files else "no files"),
+        flush=True,
+    )
 
 
 def fill(server, documents, queries):
@@ -91,7 +89,7 @@ def fill(server, documents, queries):
     stats = server.client.ask("GET", STATS)["segments"]
     files = stats["document_bytes"] + stats["index_bytes"]
     peak = memory(server.process.pid, "VmHWM")
-    loaded("elacsym", Raw(documents), taken, server.cpu_seconds(), peak, files)
+    print_load("elacsym", documents, taken, server.cpu_seconds(), peak, files)
     print(f"  elacsym has {stats['count']} segments, indexes of {stats['index_bytes'] / 1e6:.1f} MB", flush=True)
 
 
@@ -202,7 +200,7 @@ class Peer:
         self.pipe.send(documents)
         used = self.pipe.recv()
         files = sum(path.stat().st_blocks * 512 for path in pathlib.Path(folder).rglob("*") if path.is_file())
-        loaded(name, Raw(documents), *used, files)
+        print_load(name, documents, *used, files)
 
     def ask(self, queries):
         self.pipe.send(queries)

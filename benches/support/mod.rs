@@ -10,7 +10,7 @@ const TICK: Duration = Duration::from_millis(10);
 const START: Duration = Duration::from_secs(20);
 
 /// User and system time of a process so far.
-pub(crate) fn cpu_of(process: &str) -> Option<Duration> {
+fn cpu_of(process: &str) -> Option<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     // Field 3 follows the name, which may contain any character; fields 14 and 15 are the times.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
@@ -21,13 +21,13 @@ pub(crate) fn cpu_of(process: &str) -> Option<Duration> {
 
 /// A server process, killed on drop.
 pub(crate) struct Server {
-    pub(crate) child: Child,
-    pub(crate) address: String,
+    child: Child,
+    address: String,
 }
 
 impl Server {
-    /// Starts a server on `bucket/` in `folder`, with extra settings.
-    pub(crate) fn start(folder: &std::path::Path, settings: &[&str]) -> Self {
+    /// Starts a server on `bucket/` in `folder`.
+    pub(crate) fn start(folder: &std::path::Path) -> Self {
         // A port that was free a moment ago.
         let address = std::net::TcpListener::bind("127.0.0.1:0")
             .expect("a port")
@@ -37,7 +37,6 @@ impl Server {
             .arg("serve")
             // Benches repeat their queries.
             .env("ELACSYM_CACHE__RESULT_BYTES", "0")
-            .args(settings.iter().flat_map(|setting| ["--set", setting]))
             .env("ELACSYM_SERVER__LISTEN", address.to_string())
             .env(
                 "ELACSYM_STORAGE__URL",
@@ -94,13 +93,13 @@ impl Client {
     }
 
     /// Sends a request.
-    pub(crate) fn send(&mut self, request: &str) {
+    fn send(&mut self, request: &str) {
         let stream = self.reader.get_mut();
         stream.write_all(request.as_bytes()).expect("sent");
     }
 
     /// Reads a response body; the status must be 200.
-    pub(crate) fn receive(&mut self) -> Vec<u8> {
+    fn receive(&mut self) -> Vec<u8> {
         let mut line = String::new();
         self.reader.read_line(&mut line).expect("a status");
         let status = line.clone();

@@ -78,7 +78,6 @@ mod safe_defaults;
 mod search;
 #[path = "../harness/skip.rs"]
 mod skip;
-#[path = "../../benches/support/slow.rs"]
 mod slow;
 mod snapshots;
 mod stall;
