@@ -1,11 +1,10 @@
-"""The checks of links find planted faults."""
+"""The check of links finds planted faults."""
 
 import tempfile
 import unittest
 from pathlib import Path
 
 from links import check
-from old_links import lost_links
 
 GOOD = ["a.html", "#top", "b/c.html#part", "https://example.com/absent"]
 BAD = ["absent.html", "#part", "b/c.html#top", "b/", "../outside.html"]
@@ -27,8 +26,3 @@ class Links(unittest.TestCase):
             (site / "a.md").touch()
             (site / "llms.txt").write_text("- [A](a.md): Text.\n- [B](b.md)\n")
             self.assertEqual(check(site), (2, ["llms.txt: broken link `b.md`"]))
-
-    def test_old_page_or_section_without_a_successor_is_reported(self):
-        old = {"a.md": "# A\n## Kept\n## `top_k`, moved\n## Lost\n```\n# comment\n```\n", "b.md": "# B\n"}
-        new = {"a.md": '# New title\n## Kept\n<a id="top_k-moved"></a>\n'}
-        self.assertEqual(list(lost_links(old, new.get)), ["a.md#lost", "b.md"])

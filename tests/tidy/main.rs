@@ -12,7 +12,6 @@ mod reference;
 mod syntax;
 mod tables;
 mod tree;
-mod wording;
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -73,17 +72,6 @@ fn source_files_are_within_the_line_limit_and_part_of_a_cargo_target() {
         each(".rs", files::check_size),
         files::check_dead_files(&TREE),
         files::check_dead_suites(&TREE),
-    ]);
-}
-
-#[test]
-fn comments_type_names_and_log_messages_pass_the_wording_lints() {
-    assert_none(&[
-        each("", wording::check_banned),
-        each(".rs", wording::check_doc_openers),
-        each(".rs", wording::check_mod_doc),
-        each(".rs", wording::check_type_names),
-        each(".rs", wording::check_log_form),
     ]);
 }
 

@@ -130,7 +130,7 @@ pub(crate) fn split_tests(code: &str) -> (String, String) {
 }
 
 /// The length of the bracketed text at the start of `code`, which holds no literals.
-pub(crate) fn closing(code: &[u8]) -> usize {
+fn closing(code: &[u8]) -> usize {
     let mut depth = 0_usize;
     for (at, byte) in code.iter().enumerate() {
         match byte {
