@@ -60,7 +60,7 @@ pub mod tenancy;
 pub mod wire;
 
 use elacsym_engine::{
-    access_log, config, db, engine, error, filter, fleet, format, models, query, rows, runtime,
+    access_log, config, engine, error, filter, fleet, format, models, node, query, rows, runtime,
     store, telemetry, text, types,
 };
 use elacsym_macros::ThreadSafe;

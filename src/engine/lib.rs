@@ -9,8 +9,7 @@ pub mod access_log;
 #[doc(hidden)]
 pub mod background;
 mod catalog;
-#[doc(hidden)]
-pub mod db;
+mod db;
 #[doc(hidden)]
 pub mod engine;
 mod fleet_member;

@@ -18,7 +18,7 @@ fn main(py: Python<'_>, command_line: Vec<OsString>, program: Vec<OsString>) -> 
 
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    elacsym::runtime::allocator::restore_huge_pages();
+    elacsym_engine::runtime::allocator::restore_huge_pages();
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
     module.add_function(wrap_pyfunction!(main, module)?)?;
     binding::register(module)

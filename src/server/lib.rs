@@ -8,10 +8,8 @@ pub mod http;
 mod mcp;
 pub mod observability;
 
-#[doc(hidden)]
-pub use elacsym_api::{access, files, tenancy};
-#[doc(hidden)]
-pub use elacsym_engine::{
-    background, config, db, engine, error, filter, fleet, format, index, lsm, manifest, models,
-    query, rows, runtime, segment, store, telemetry, text, types, vector, wal,
+use elacsym_api::{access, tenancy};
+use elacsym_engine::{
+    config, engine, error, filter, fleet, format, node, query, runtime, store, telemetry, types,
+    vector,
 };

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use elacsym::runtime::allocator::CountingAllocator;
+use elacsym_engine::runtime::allocator::CountingAllocator;
 
 /// Requests constantly allocate on one thread and free on another, in all sizes.
 #[global_allocator]

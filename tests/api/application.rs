@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use elacsym::engine::EngineOptions;
-use elacsym::runtime::SeededEntropy;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::Bucket;
-use elacsym::store::object::ObjectBucket;
-use elacsym::types::Entropy;
+use elacsym_engine::engine::EngineOptions;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::types::Entropy;
 use serde_json::{Value, json};
 
 use super::cold::{piecewise_server, server};

@@ -3,8 +3,8 @@
 mod damage;
 mod races;
 
-use elacsym::engine::EngineOptions;
-use elacsym::store::Bucket;
+use elacsym_engine::engine::EngineOptions;
+use elacsym_engine::store::Bucket;
 use serde_json::{Value, json};
 
 use super::branches::{books, compact, fill};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use elacsym::store::Bucket;
-use elacsym::store::local::LocalBucket;
-use elacsym::store::object::ObjectBucket;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::local::LocalBucket;
+use elacsym_engine::store::object::ObjectBucket;
 use serde_json::{Value, json};
 
 use super::rig::{Rig, WRITE, assert_includes, forgetful};
@@ -174,7 +174,7 @@ async fn corrupt_or_missing_branch_pin_is_reported_and_a_corrupt_one_stops_gc() 
         .engine
         .admin()
         .collect(
-            &elacsym::types::NamespaceName::parse("t").expect("a name"),
+            &elacsym_engine::types::NamespaceName::parse("t").expect("a name"),
             false,
         )
         .await

@@ -4,8 +4,8 @@ mod copies;
 
 use std::collections::BTreeMap;
 
-use elacsym::runtime::SeededEntropy;
-use elacsym::types::Entropy;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::types::Entropy;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;

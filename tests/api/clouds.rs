@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 
 use axum::http::StatusCode;
-use elacsym::store::open;
+use elacsym_engine::store::open;
 use serde_json::json;
 
 use crate::rig::{QUERY, Rig, WRITE};
@@ -76,7 +76,7 @@ async fn versioning_is_noticed_through_layers_and_reported_by_the_doctor() {
         let rig = filled(&mock).await;
         assert!(mock.count("data/") > 0);
         assert_eq!(
-            elacsym::store::Bucket::keeps_versions(&*rig.store),
+            elacsym_engine::store::Bucket::keeps_versions(&*rig.store),
             is_versioned
         );
         let report = succeeded(run(&mock, &[], "doctor").await);

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::Bucket;
-use elacsym::store::object::ObjectBucket;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::object::ObjectBucket;
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym::store::encryption::current_key;
-use elacsym::store::object::ObjectBucket;
-use elacsym::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
-use elacsym::types::NamespaceName;
-use elacsym::types::document::{Document, RawValue};
-use elacsym::types::lock::Mutex;
-use elacsym::types::write::WriteBatch;
+use elacsym_engine::store::encryption::current_key;
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use elacsym_engine::types::NamespaceName;
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::lock::Mutex;
+use elacsym_engine::types::write::WriteBatch;
 use serde_json::{Value, json};
 
 use super::rig::{QUERY, Rig, WRITE};
@@ -182,7 +182,7 @@ async fn every_object_of_a_namespace_and_of_what_is_made_from_it_has_its_key() {
 }
 
 #[tokio::test]
-async fn workers_of_a_distributed_load_write_under_the_key() -> elacsym::error::Result<()> {
+async fn workers_of_a_distributed_load_write_under_the_key() -> elacsym_engine::error::Result<()> {
     let (mut rig, store) = rig();
     rig.write(rows(0..1, under("own-1"))).await;
     let name = &NamespaceName::parse("t")?;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::{Engine, EngineOptions, World};
-use elacsym::runtime::{ComputePool, SeededEntropy, SystemClock};
-use elacsym::store::Bucket;
-use elacsym::store::count::CountingLayer;
-use elacsym::store::object::ObjectBucket;
-use elacsym::telemetry::Metrics;
+use elacsym_engine::engine::{Engine, EngineOptions, World};
+use elacsym_engine::runtime::{ComputePool, SeededEntropy, SystemClock};
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::count::CountingLayer;
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::telemetry::Metrics;
 
 use crate::store::Store;
 

@@ -5,8 +5,8 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
-use elacsym::store::Bucket;
-use elacsym::store::object::ObjectBucket;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::object::ObjectBucket;
 use serde_json::{Value, json};
 
 use super::relevance::{data, first_lines, lines};
@@ -340,7 +340,7 @@ async fn loaded(corpus: &Corpus, n_segments: usize, is_remote: bool) -> Rig {
 async fn check_accuracy(corpus: &Corpus, mut first: Rig) {
     let (idle, warmed, mut tally) = (first.another(), first.another(), Tally::default());
     while warmed.get("hint_cache_warm").await["done"] == false {
-        elacsym::runtime::clock::sleep_ms(100).await;
+        elacsym_engine::runtime::clock::sleep_ms(100).await;
     }
     for (kind, query) in (0..QUERIES).flat_map(|at| corpus.queries(at)) {
         let fresh = first.another();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use elacsym::types::Timestamp;
+use elacsym_engine::types::Timestamp;
 use serde_json::{Value, json};
 
 use super::rig::{Rig, START, WRITE, assert_includes};

@@ -2,8 +2,8 @@
 
 use std::panic::catch_unwind;
 
-use elacsym::runtime::SeededEntropy;
-use elacsym::types::Entropy;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::types::Entropy;
 
 use crate::fuzz_targets::TARGETS;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::EngineOptions;
-use elacsym::store::dated::DatedBucket;
-use elacsym::store::object::ObjectBucket;
-use elacsym::store::{Bucket, GetOutcome, StoreKind};
-use elacsym::types::NamespaceName;
+use elacsym_engine::engine::EngineOptions;
+use elacsym_engine::store::dated::DatedBucket;
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::store::{Bucket, GetOutcome, StoreKind};
+use elacsym_engine::types::NamespaceName;
 use serde_json::{Value, json};
 
 use super::branches::{books, compact, fill};

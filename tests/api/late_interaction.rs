@@ -1,7 +1,7 @@
 //! Lists of vectors, `[][N]f32`: their exact and approximate search, and their way through history.
 
-use elacsym::runtime::SeededEntropy;
-use elacsym::types::Entropy;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::types::Entropy;
 use serde_json::{Value, json};
 
 use super::rig::{QUERY, Rig, WRITE, assert_includes, ids};

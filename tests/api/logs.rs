@@ -4,8 +4,8 @@ use std::io::Write;
 use std::sync::{Arc, Mutex};
 
 use axum::http::{StatusCode, header};
-use elacsym::format::wal;
-use elacsym::lsm::Entry;
+use elacsym_engine::format::wal;
+use elacsym_engine::lsm::Entry;
 
 use crate::{DIGEST, app, app_over, engine, request, send};
 

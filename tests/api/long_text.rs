@@ -1,7 +1,7 @@
 //! Texts that are too long for a filter, from writers that send no schema.
 
-use elacsym::config::{LongText, McpMode, Settings};
 use elacsym::http::router;
+use elacsym_engine::config::{LongText, McpMode, Settings};
 use serde_json::{Value, json};
 
 use super::mcp::call_tool;

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Method, Request, Response, StatusCode, header};
-use elacsym::config::{KeyDigest, ServerSettings, Settings};
-use elacsym::engine::Engine;
-use elacsym::http::{App, router};
-use elacsym::runtime::{ComputePool, MemoryBudget, SeededEntropy, SystemClock};
-use elacsym::telemetry::Metrics;
-use elacsym::tenancy::Tenancy;
+use elacsym::http::router;
+use elacsym_api::ServiceParts;
+use elacsym_api::tenancy::Tenancy;
+use elacsym_engine::config::{KeyDigest, ServerSettings, Settings};
+use elacsym_engine::engine::Engine;
+use elacsym_engine::runtime::{ComputePool, MemoryBudget, SeededEntropy, SystemClock};
+use elacsym_engine::telemetry::Metrics;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http_body_util::BodyExt;
@@ -116,7 +117,7 @@ fn app_over(engine: Engine, digests: &[&str]) -> axum::Router {
     router(state_over(engine, &settings))
 }
 
-fn state_over(engine: Engine, settings: &Settings) -> App {
+fn state_over(engine: Engine, settings: &Settings) -> ServiceParts {
     let tenancy = Arc::new(Tenancy::new(&engine, settings).expect("valid settings"));
     let settings = ServerSettings {
         max_body_bytes: BODY_BYTES_MAX,
@@ -124,7 +125,7 @@ fn state_over(engine: Engine, settings: &Settings) -> App {
         request_timeout_ms: 600_000,
         ..settings.server.clone()
     };
-    App {
+    ServiceParts {
         engine,
         tenancy,
         metrics: Arc::new(Metrics::new().expect("metrics")),

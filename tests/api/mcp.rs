@@ -1,10 +1,10 @@
 //! The results of the tools for assistants. `tests/protocols/test_mcp.py` tests the protocol with a real client.
 
 use axum::http::header;
-use elacsym::config::{McpMode, Settings};
 use elacsym::http::router;
-use elacsym::runtime::SystemClock;
-use elacsym::types::Clock;
+use elacsym_engine::config::{McpMode, Settings};
+use elacsym_engine::runtime::SystemClock;
+use elacsym_engine::types::Clock;
 use serde_json::{Value, json};
 
 use super::rig::Rig;

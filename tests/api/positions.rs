@@ -101,7 +101,7 @@ async fn query_waits_for_its_position_and_fails_after_the_time_limit() {
     let other = rig.another();
     assert_eq!(other.ids(at_lsn("0/F")).await, [1]);
     let later = async {
-        elacsym::runtime::clock::sleep_ms(9_000).await;
+        elacsym_engine::runtime::clock::sleep_ms(9_000).await;
         rig.write(moving(
             2,
             json!({"offset": 15}),

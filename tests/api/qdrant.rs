@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use elacsym::config::Settings;
 use elacsym::http::qdrant::router;
-use elacsym::store::Bucket;
-use elacsym::store::fault::{FaultLayer, FaultRates, Point};
-use elacsym::store::object::ObjectBucket;
 use elacsym_api::Service;
+use elacsym_engine::config::Settings;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::fault::{FaultLayer, FaultRates, Point};
+use elacsym_engine::store::object::ObjectBucket;
 use serde_json::{Value, json};
 
 use crate::rig::Rig;

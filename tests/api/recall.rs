@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::Router;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use elacsym::store::local::LocalBucket;
-use elacsym::types::DistanceMetric;
-use elacsym::types::limits::VECTOR_INDEX_ROWS_MIN;
-use elacsym::vector::{PreparedQuery, TopK};
+use elacsym_engine::store::local::LocalBucket;
+use elacsym_engine::types::DistanceMetric;
+use elacsym_engine::types::limits::VECTOR_INDEX_ROWS_MIN;
+use elacsym_engine::vector::{PreparedQuery, TopK};
 use serde_json::{Value, json};
 
 use super::app;

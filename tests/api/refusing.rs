@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym::store::object::ObjectBucket;
-use elacsym::store::{Bucket, CreateOutcome, GetOutcome, Layer, StoreError};
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::store::{Bucket, CreateOutcome, GetOutcome, Layer, StoreError};
 
 #[derive(Debug)]
 pub(super) struct RefusingBucket {

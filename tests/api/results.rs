@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use elacsym::store::local::LocalBucket;
+use elacsym_engine::store::local::LocalBucket;
 use serde_json::{Value, json};
 
 use super::branches::books;

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
-use elacsym::engine::fsck::{self, Finding};
-use elacsym::engine::{Engine, EngineOptions, World};
-use elacsym::runtime::{ComputePool, ManualClock, SeededEntropy};
-use elacsym::store::Bucket;
-use elacsym::store::count::CountingLayer;
-use elacsym::store::object::ObjectBucket;
-use elacsym::telemetry::Metrics;
-use elacsym::types::Timestamp;
+use elacsym_engine::engine::fsck::{self, Finding};
+use elacsym_engine::engine::{Engine, EngineOptions, World};
+use elacsym_engine::runtime::{ComputePool, ManualClock, SeededEntropy};
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::count::CountingLayer;
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::telemetry::Metrics;
+use elacsym_engine::types::Timestamp;
 use serde_json::{Value, json};
 
 use super::objects::read_all;

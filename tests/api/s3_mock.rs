@@ -8,9 +8,9 @@ use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use elacsym::runtime::SystemClock;
-use elacsym::store::StoreOptions;
-use elacsym::types::{Clock, Timestamp};
+use elacsym_engine::runtime::SystemClock;
+use elacsym_engine::store::StoreOptions;
+use elacsym_engine::types::{Clock, Timestamp};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 

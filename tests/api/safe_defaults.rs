@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::EngineOptions;
-use elacsym::store::object::ObjectBucket;
+use elacsym_engine::engine::EngineOptions;
+use elacsym_engine::store::object::ObjectBucket;
 use serde_json::{Value, json};
 
 use crate::rig::{Rig, ids};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::{
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::{
     Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind,
 };
-use elacsym::types::{Clock, Timestamp};
+use elacsym_engine::types::{Clock, Timestamp};
 
 /// A bucket that delays and dates every response.
 #[derive(Debug)]

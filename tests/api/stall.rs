@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym::store::{Bucket, CreateOutcome, Layer, StoreError};
+use elacsym_engine::store::{Bucket, CreateOutcome, Layer, StoreError};
 use tokio::sync::Notify;
 
 use crate::rig::{Rig, forgetful};

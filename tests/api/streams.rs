@@ -3,7 +3,7 @@
 mod idle;
 
 use axum::http::header;
-use elacsym::runtime::EventLoops;
+use elacsym_engine::runtime::EventLoops;
 use futures::{SinkExt, StreamExt};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};

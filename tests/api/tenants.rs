@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use axum::Router;
-use elacsym::engine::Engine;
-use elacsym::store::Bucket;
-use elacsym::store::cache::{CacheFolder, Disk};
-use elacsym::store::count::{CountingLayer, StoreCounts};
-use elacsym::store::object::ObjectBucket;
-use elacsym::types::NamespaceName;
+use elacsym_engine::engine::Engine;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::cache::{CacheFolder, Disk};
+use elacsym_engine::store::count::{CountingLayer, StoreCounts};
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::types::NamespaceName;
 use serde_json::{Value, json};
 
 use super::app_over;
@@ -50,7 +50,7 @@ impl Server {
     async fn cost(&self, path: &str, body: Value) -> StoreCounts {
         let before = self.store.snapshot();
         ask(&self.app, "POST", path, body).await;
-        elacsym::runtime::clock::sleep_ms(20 * WAVE_MS).await;
+        elacsym_engine::runtime::clock::sleep_ms(20 * WAVE_MS).await;
         self.store.snapshot() - before
     }
 
@@ -171,7 +171,7 @@ async fn first_query_after_a_kill_is_answered_before_any_file_is_fetched_whole()
             Some(answered_bytes) <= own_bytes.as_u64(),
             "row {id}: {answered_bytes} bytes, of which the query read {own_bytes}"
         );
-        elacsym::runtime::clock::sleep_ms(20 * WAVE_MS).await;
+        elacsym_engine::runtime::clock::sleep_ms(20 * WAVE_MS).await;
         let later_bytes = server.store.snapshot().read_bytes - answered_bytes;
         assert!(later_bytes > 0, "row {id}: no file was fetched whole");
     }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 
 use axum::Router;
-use elacsym::format::wal;
-use elacsym::lsm::Entry;
-use elacsym::runtime::SeededEntropy;
-use elacsym::store::Bucket;
-use elacsym::types::Entropy;
+use elacsym_engine::format::wal;
+use elacsym_engine::lsm::Entry;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::types::Entropy;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -344,7 +344,7 @@ async fn undo_of_one_key_on_the_tate_catalogue_equals_a_control_without_its_writ
     let sum = async |name: &str| {
         rig.engine
             .admin()
-            .row_sum(&elacsym::types::NamespaceName::parse(name).expect("a name"))
+            .row_sum(&elacsym_engine::types::NamespaceName::parse(name).expect("a name"))
             .await
             .expect("a sum")
             .1

@@ -1,13 +1,13 @@
 //! The values of the golden access log entry, checkpoint, creator's record and usage record.
 
-use elacsym::format::access::{
+use elacsym_engine::format::access::{
     AccessChange, AccessCheckpoint, AccessEntry, AliasRecord, ApiKey, CreatorRecord,
     NamespaceLimit, Reservation, Role, TenantRecord, TenantStatus, closed_key, creator_prefix,
 };
-use elacsym::format::path::retired;
-use elacsym::format::usage::{Usage, UsageRecord, delta_key};
-use elacsym::types::quota::Quotas;
-use elacsym::types::{NamespaceName, Timestamp};
+use elacsym_engine::format::path::retired;
+use elacsym_engine::format::usage::{Usage, UsageRecord, delta_key};
+use elacsym_engine::types::quota::Quotas;
+use elacsym_engine::types::{NamespaceName, Timestamp};
 
 const NOW: Timestamp = Timestamp(1_767_225_600_000);
 

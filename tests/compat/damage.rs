@@ -2,8 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use elacsym::error::{Error, ErrorKind};
-use elacsym::format::wal;
+use elacsym_engine::error::{Error, ErrorKind};
+use elacsym_engine::format::wal;
 
 use super::goldens::{GOLDENS, Golden};
 

@@ -3,19 +3,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use elacsym::error::Result;
-use elacsym::format::access::NamespaceLimit;
-use elacsym::format::live;
-use elacsym::format::record::{self, Genesis, Hint, Marker, NameRecord, Record, StoreRecord};
-use elacsym::format::segment::Footer;
-use elacsym::format::wal::{self, Slot};
-use elacsym::format::{deletions, dirty, frame, manifest};
-use elacsym::lsm::State;
-use elacsym::types::AttributeSchema;
-use elacsym::types::SlotHash;
-use elacsym::types::embedding::{Backfill, Embedding};
-use elacsym::types::encryption::EncryptionKey;
-use elacsym::types::multi_vector::MultiVector;
+use elacsym_engine::error::Result;
+use elacsym_engine::format::access::NamespaceLimit;
+use elacsym_engine::format::live;
+use elacsym_engine::format::record::{
+    self, Genesis, Hint, Marker, NameRecord, Record, StoreRecord,
+};
+use elacsym_engine::format::segment::Footer;
+use elacsym_engine::format::wal::{self, Slot};
+use elacsym_engine::format::{deletions, dirty, frame, manifest};
+use elacsym_engine::lsm::State;
+use elacsym_engine::types::AttributeSchema;
+use elacsym_engine::types::SlotHash;
+use elacsym_engine::types::embedding::{Backfill, Embedding};
+use elacsym_engine::types::encryption::EncryptionKey;
+use elacsym_engine::types::multi_vector::MultiVector;
 
 use super::{access, load, segment, values, vector_index};
 

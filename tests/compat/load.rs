@@ -1,8 +1,8 @@
 //! The goldens of a distributed load: its entry in the log, and the manifest after it.
 
-use elacsym::format::Slot;
-use elacsym::lsm::{Deletions, Entry, Load, State};
-use elacsym::types::WalSeq;
+use elacsym_engine::format::Slot;
+use elacsym_engine::lsm::{Deletions, Entry, Load, State};
+use elacsym_engine::types::WalSeq;
 
 use super::values;
 

@@ -77,7 +77,7 @@ fn each_golden_file_has_a_page_that_documents_how_it_was_made() {
 /// An erased slot has no contents to decode, and is known by all its bytes.
 #[test]
 fn erased_slot_is_the_golden_one() {
-    use elacsym::format::wal::{erased_slot, is_erased};
+    use elacsym_engine::format::wal::{erased_slot, is_erased};
     let bytes = goldens::read("tests/golden/erased-slot/v1.bin", erased_slot);
     assert!(is_erased(&bytes) && bytes == erased_slot());
 }

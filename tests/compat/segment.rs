@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use elacsym::error::{Code, ErrorKind};
-use elacsym::format::frame;
-use elacsym::format::segment::columns::read_all;
-use elacsym::format::segment::{
+use elacsym_engine::error::{Code, ErrorKind};
+use elacsym_engine::format::frame;
+use elacsym_engine::format::segment::columns::read_all;
+use elacsym_engine::format::segment::{
     BlockSums, ColumnRead, Footer, FooterRef, InlineExecutor, SUM_BLOCK_BYTES, SealedSegment,
     SharedClusters, object_ref, reindex, seal,
 };
-use elacsym::lsm::{Deletions, Segment, SegmentId};
-use elacsym::rows::{self, RowsBuilder};
-use elacsym::types::{
+use elacsym_engine::lsm::{Deletions, Segment, SegmentId};
+use elacsym_engine::rows::{self, RowsBuilder};
+use elacsym_engine::types::{
     AttrId, AttributeType, Bound, DistanceMetric, DocId, IdKind, NamespaceSchema, ScalarType,
     Timestamp, Value, VectorElement, WalSeq,
 };

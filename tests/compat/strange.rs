@@ -3,8 +3,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use elacsym::error::{Code, ErrorKind};
-use elacsym::format::{frame, wal};
+use elacsym_engine::error::{Code, ErrorKind};
+use elacsym_engine::format::{frame, wal};
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -444,6 +444,6 @@ fn row_frames_in_a_non_write_entry_are_reported_as_corrupt() {
 
 #[test]
 fn default_settings_write_the_newest_level() {
-    let settings = elacsym::config::Settings::default();
+    let settings = elacsym_engine::config::Settings::default();
     assert_eq!(settings.wal.format_level, frame::NEWEST_LEVEL);
 }

@@ -2,11 +2,11 @@
 
 use arrow_array::RecordBatch;
 use bytes::Bytes;
-use elacsym::format::segment::{Footer, FooterRef, SealedSegment, seal};
-use elacsym::index::{build_text, verify_text};
-use elacsym::rows::RowsBuilder;
-use elacsym::types::tokens::Occurrence;
-use elacsym::types::{
+use elacsym_engine::format::segment::{Footer, FooterRef, SealedSegment, seal};
+use elacsym_engine::index::{build_text, verify_text};
+use elacsym_engine::rows::RowsBuilder;
+use elacsym_engine::types::tokens::Occurrence;
+use elacsym_engine::types::{
     AttrId, AttributeType, DocId, FullText, IdKind, NamespaceSchema, ScalarType, Value,
 };
 
@@ -78,7 +78,7 @@ fn sums(batch: &RecordBatch) -> Vec<u64> {
     made.expect("an index").sums
 }
 
-fn prove(index: &Bytes, place: &FooterRef, sums: &[u64]) -> elacsym::error::Result<()> {
+fn prove(index: &Bytes, place: &FooterRef, sums: &[u64]) -> elacsym_engine::error::Result<()> {
     let footer = Footer::open("idx", place, &index[place.offset as usize..])?;
     let made = footer.text(TITLE).expect("there is a text index");
     verify_text(made, sums, index)

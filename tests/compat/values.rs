@@ -3,18 +3,18 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use elacsym::format::dirty::{DirtyHint, DirtyNamespace};
-use elacsym::format::path::KeyKind;
-use elacsym::format::record::{Genesis, Hint, Marker, NameRecord, StoreRecord};
-use elacsym::format::{Effects, Slot, deletions, path};
-use elacsym::lsm::entry::{Author, ClaimKind, Id16, KeyedRequest, WriteEntry};
-use elacsym::lsm::state::{Block, Lifecycle, PinState};
-use elacsym::lsm::{
+use elacsym_engine::format::dirty::{DirtyHint, DirtyNamespace};
+use elacsym_engine::format::path::KeyKind;
+use elacsym_engine::format::record::{Genesis, Hint, Marker, NameRecord, StoreRecord};
+use elacsym_engine::format::{Effects, Slot, deletions, path};
+use elacsym_engine::lsm::entry::{Author, ClaimKind, Id16, KeyedRequest, WriteEntry};
+use elacsym_engine::lsm::state::{Block, Lifecycle, PinState};
+use elacsym_engine::lsm::{
     BitmapLocation, DeletionUpdate, Deletions, Entry, IndexUpdate, Link, MergeInput, Rotation,
     Segment, SegmentId, SlotHeader, State,
 };
-use elacsym::rows::{RowsBuilder, id_array};
-use elacsym::types::{
+use elacsym_engine::rows::{RowsBuilder, id_array};
+use elacsym_engine::types::{
     Analysis, AttrId, AttributeStats, AttributeType, Bound, DistanceMetric, DocId, Factor,
     FooterRef, FullText, IdKind, Language, NamespaceId, NamespaceName, NamespaceSchema, Nonce,
     ObjectRef, ScalarType, SlotHash, SlotName, Stats, TextIndexes, Timestamp, Tokenizer, Value,

@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
-use elacsym::error::Result;
-use elacsym::format::Slot;
-use elacsym::format::path::{self, SegmentFile};
-use elacsym::format::vector_index::{
+use elacsym_engine::error::Result;
+use elacsym_engine::format::Slot;
+use elacsym_engine::format::path::{self, SegmentFile};
+use elacsym_engine::format::vector_index::{
     NumberedRow, TreeRoot, decode_row_map, encode_row_map, identify,
 };
-use elacsym::lsm::vector_index::{BuiltVectorIndex, IndexMember};
-use elacsym::lsm::{Entry, IndexedRows, RowNumbers, SegmentId, State, TreeFiles, VectorIndex};
-use elacsym::runtime::SeededEntropy;
-use elacsym::types::{DistanceMetric, Entropy, ObjectRef, WalSeq};
-use elacsym::vector::ivf::DEFAULT_MISS_RATE;
-use elacsym::vector::leaves::JointSearch;
+use elacsym_engine::lsm::vector_index::{BuiltVectorIndex, IndexMember};
+use elacsym_engine::lsm::{
+    Entry, IndexedRows, RowNumbers, SegmentId, State, TreeFiles, VectorIndex,
+};
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::types::{DistanceMetric, Entropy, ObjectRef, WalSeq};
+use elacsym_engine::vector::ivf::DEFAULT_MISS_RATE;
+use elacsym_engine::vector::leaves::JointSearch;
 
 use super::values;
 

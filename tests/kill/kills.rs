@@ -103,7 +103,7 @@ impl Campaign {
 impl Drop for Campaign {
     /// Prints the totals as a row of a table.
     fn drop(&mut self) {
-        let build = if elacsym::runtime::IS_QUICK_BUILD {
+        let build = if elacsym_engine::runtime::IS_QUICK_BUILD {
             "dev"
         } else {
             "release"

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::clock::sleep_ms;
 use serde_json::Value;
 
 use super::call::{Action, Call};

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use axum::body::Bytes;
-use elacsym::config::ModelSettings;
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::config::ModelSettings;
 use elacsym_engine::models::ModelEndpoint;
+use elacsym_engine::runtime::clock::sleep_ms;
 use harness::world::World;
 use serde_json::{Value, json};
 

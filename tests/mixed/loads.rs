@@ -1,11 +1,11 @@
 //! The steps of a distributed load, which only the engine offers, and the check that its unused files are collected.
 
-use elacsym::engine::{Engine, LoadJob, Segment};
-use elacsym::error::Result;
-use elacsym::format::{path, wal};
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::types::document::RawValue;
-use elacsym::types::{NamespaceName, WalSeq};
+use elacsym_engine::engine::{Engine, LoadJob, Segment};
+use elacsym_engine::error::Result;
+use elacsym_engine::format::{path, wal};
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::types::document::RawValue;
+use elacsym_engine::types::{NamespaceName, WalSeq};
 
 use super::call::Load;
 use super::round::batch_of;

@@ -33,10 +33,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use elacsym::background::BackgroundOptions;
-use elacsym::engine::{Compaction, GarbageCollection};
-use elacsym::runtime::clock::within_ms;
-use elacsym::store::StoreKind;
+use elacsym_engine::background::BackgroundOptions;
+use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::runtime::clock::within_ms;
+use elacsym_engine::store::StoreKind;
 use harness::link::Faults;
 use harness::network::Network;
 use harness::node::{FlushOptions, NodeOptions};

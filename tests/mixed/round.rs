@@ -4,14 +4,14 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use elacsym::engine::BulkLoad;
-use elacsym::error::Error;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::tenancy::existing;
-use elacsym::types::document::{Document, RawValue};
-use elacsym::types::role::ServerRole;
-use elacsym::types::write::WriteBatch;
-use elacsym::types::{DistanceMetric, NamespaceName};
+use elacsym_api::tenancy::existing;
+use elacsym_engine::engine::BulkLoad;
+use elacsym_engine::error::Error;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::role::ServerRole;
+use elacsym_engine::types::write::WriteBatch;
+use elacsym_engine::types::{DistanceMetric, NamespaceName};
 use harness::network::{DISCOVERY_MS, Network};
 use harness::trap::Trap;
 

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use elacsym::config::{KeyDigest, Settings};
-use elacsym::engine::{EngineOptions, WriteLimits};
-use elacsym::error::{Error, ErrorKind};
-use elacsym::http::{App, Router, router};
-use elacsym::runtime::{ComputePool, MemoryBudget};
-use elacsym::tenancy::Tenancy;
+use elacsym::http::{Router, router};
+use elacsym_api::ServiceParts;
+use elacsym_api::tenancy::Tenancy;
+use elacsym_engine::config::{KeyDigest, Settings};
+use elacsym_engine::engine::{EngineOptions, WriteLimits};
+use elacsym_engine::error::{Error, ErrorKind};
+use elacsym_engine::runtime::{ComputePool, MemoryBudget};
 use harness::node::{Node, NodeOptions};
 use harness::store::Store;
 use harness::world::World;
@@ -135,7 +136,7 @@ impl Server {
         let node = Node::start_with(&provider.world, store, options, None, label, adjust);
         settings.auth.key_digests = Vec::from_iter(KeyDigest::parse(OPERATOR_DIGEST));
         let tenancy = Arc::new(Tenancy::new(&node.engine, &settings).expect("valid settings"));
-        let router = router(App {
+        let router = router(ServiceParts {
             engine: node.engine.clone(),
             tenancy: Arc::clone(&tenancy),
             metrics: Arc::clone(&node.metrics),

@@ -54,7 +54,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("access",           "BASE config runtime store filter format fleet access_log"),
     ("tenancy",          "BASE config runtime store query format engine access"),
     ("wire",             "BASE config runtime models rows text filter query format fleet engine files access tenancy"),
-    ("import",           "BASE config runtime query engine db files tenancy wire"),
+    ("import",           "BASE config runtime query engine node files tenancy wire"),
     ("service",          "BASE ENGINE config telemetry runtime models query format fleet access tenancy wire import"),
     // Applications, whose manifests list their imports
     ("APPLICATIONS",     ""),

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::node::{Service, ServiceParts};
 use crate::config::{AuthSettings, JwtSettings, Settings};
-use crate::db::{Node, Parts};
 use crate::engine::ModelLoading;
 use crate::error::Result;
+use crate::node::{Node, Parts};
 use crate::runtime::tasks::Tasks;
 
 /// A service with the node behind it. Dropping it stops the background work without waiting.

@@ -10,11 +10,11 @@ use sha2::{Digest, Sha256};
 
 use super::{Action, Call, Caller, Service, ServiceParts};
 use crate::config::{KeyDigest, Settings};
-use crate::db::{Node, Parts};
 use crate::engine::{LoadJob, UnsignedValues};
 use crate::error::{ErrorKind, Result};
 use crate::format::access::TenantStatus;
 use crate::import::{ImportOptions, Upload};
+use crate::node::{Node, Parts};
 use crate::runtime::{MemoryBudget, Meter};
 use crate::tenancy::AliasChange;
 use crate::types::document::RawValue;

@@ -45,5 +45,3 @@ pub use self::query::{
 };
 pub use self::read_options::{at_snapshot, at_time};
 pub use self::write::Write;
-#[doc(hidden)]
-pub use crate::node::{Node, Parts, preflight};

@@ -3,8 +3,8 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 
-use elacsym::runtime::allocator::is_from_mimalloc;
-use elacsym::runtime::fork;
+use elacsym_engine::runtime::allocator::is_from_mimalloc;
+use elacsym_engine::runtime::fork;
 use mimalloc::MiMalloc;
 
 /// Blocks with this alignment are zeroed. The disk cache writes the unused bytes of such blocks, its index pages, to the disk.

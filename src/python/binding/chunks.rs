@@ -4,11 +4,11 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use elacsym::error::{Error, Result};
-use elacsym::models::{InputGauge, UnreadTexts};
 use elacsym_api::wire::namespace::embeddings::ModelInput;
 use elacsym_documents::chunks::{self, ChunkSizes, Document, row};
 use elacsym_documents::{Converter, DocumentKind, DocumentReader};
+use elacsym_engine::error::{Error, Result};
+use elacsym_engine::models::{InputGauge, UnreadTexts};
 use pyo3::prelude::*;
 use serde_json::json;
 

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use elacsym::config;
-use elacsym::engine::{LoadJob, Segment};
-use elacsym::error::{Error, Result};
 use elacsym::http::local;
 use elacsym::observability::log;
-use elacsym::types::document::RawValue;
-use elacsym::types::lock::Mutex;
 use elacsym_api::wire::idempotency::{check_key, idempotency_key};
 use elacsym_api::wire::query::body::QueryBody;
 use elacsym_api::wire::query::reply::encode;
 use elacsym_api::wire::write::reply::encode_write;
 use elacsym_api::{Action, Caller};
+use elacsym_engine::config;
+use elacsym_engine::engine::{LoadJob, Segment};
+use elacsym_engine::error::{Error, Result};
+use elacsym_engine::types::document::RawValue;
+use elacsym_engine::types::lock::Mutex;
 use futures::stream;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;

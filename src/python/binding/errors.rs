@@ -1,8 +1,8 @@
 //! Errors as Python's exceptions, whose classes are in `elacsym._errors`.
 
-use elacsym::error::Error;
 use elacsym::http::status_code;
 use elacsym_api::wire::status::ErrorReply;
+use elacsym_engine::error::Error;
 use pyo3::prelude::*;
 
 const MODULE: &str = "elacsym._errors";

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use elacsym::error::Error;
-use elacsym::types::document::RawValue;
+use elacsym_engine::error::Error;
+use elacsym_engine::types::document::RawValue;
 use pyo3::buffer::{Element, PyUntypedBuffer};
 use pyo3::exceptions::{PyRuntimeError, PyTypeError};
 use pyo3::prelude::*;

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use elacsym::query::reply::Row;
-use elacsym::types::DocId;
 use elacsym_api::wire::query::distance::DistView;
 use elacsym_api::wire::query::views::{RowFormat, RowView};
+use elacsym_engine::query::reply::Row;
+use elacsym_engine::types::DocId;
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyValueError;
 use pyo3::intern;

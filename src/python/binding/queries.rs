@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use elacsym::error::{Error, Result};
-use elacsym::query::request::{RankBy, Subquery, VectorInput};
-use elacsym::types::document::RawValue;
-use elacsym::types::limits::VECTOR_DIMS_MAX;
 use elacsym_api::wire::query::body::{QueryBody, parse_query_fields};
+use elacsym_engine::error::{Error, Result};
+use elacsym_engine::query::request::{RankBy, Subquery, VectorInput};
+use elacsym_engine::types::document::RawValue;
+use elacsym_engine::types::limits::VECTOR_DIMS_MAX;
 
 /// The arguments of a call, by name.
 pub(super) type Fields = Vec<(Arc<str>, RawValue)>;

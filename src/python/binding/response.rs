@@ -2,9 +2,9 @@
 
 use std::sync::OnceLock;
 
-use elacsym::query::reply::{QueryResponse, SubqueryResult};
 use elacsym_api::wire::query::body::ResponseFormat;
 use elacsym_api::wire::query::reply::encode_summary;
+use elacsym_engine::query::reply::{QueryResponse, SubqueryResult};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyList;

@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use elacsym::error::Error;
 use elacsym::http::{self, Listener};
-use elacsym::runtime::EventLoops;
+use elacsym_engine::error::Error;
+use elacsym_engine::runtime::EventLoops;
 use pyo3::prelude::*;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;

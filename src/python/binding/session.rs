@@ -6,13 +6,13 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use elacsym::config::Settings;
-use elacsym::error::{Error, Result};
 use elacsym::http::{self, Router};
-use elacsym::runtime::clock::within_ms;
-use elacsym::runtime::{SystemClock, fork};
-use elacsym::types::{Clock, NamespaceName};
 use elacsym_api::{Action, Caller, EmbeddedService, Service, Tenant};
+use elacsym_engine::config::Settings;
+use elacsym_engine::error::{Error, Result};
+use elacsym_engine::runtime::clock::within_ms;
+use elacsym_engine::runtime::{SystemClock, fork};
+use elacsym_engine::types::{Clock, NamespaceName};
 use futures::FutureExt;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;

@@ -13,9 +13,9 @@ use arrow_array::{
 use arrow_buffer::{NullBuffer, OffsetBuffer};
 use arrow_ipc::writer::StreamWriter;
 use arrow_schema::{ArrowError, Field, Schema};
-use elacsym::error::{Error, Result};
-use elacsym::query::reply::{ComputedValue, Dist, Row, SubqueryResult, Total};
-use elacsym::types::{DocId, Value};
+use elacsym_engine::error::{Error, Result};
+use elacsym_engine::query::reply::{ComputedValue, Dist, Row, SubqueryResult, Total};
+use elacsym_engine::types::{DocId, Value};
 
 /// Columns in the order of their first values.
 #[derive(Default)]

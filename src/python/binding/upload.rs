@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use elacsym::engine::LoadJob;
-use elacsym::error::{Error, Result};
-use elacsym::runtime::clock::within_ms;
 use elacsym_api::import::{self, ImportOptions};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::reply::encode;
 use elacsym_api::{Action, Caller};
+use elacsym_engine::engine::LoadJob;
+use elacsym_engine::error::{Error, Result};
+use elacsym_engine::runtime::clock::within_ms;
 use futures::stream::{self, StreamExt};
 use pyo3::prelude::*;
 use tokio::sync::mpsc;

@@ -3,9 +3,9 @@
 use clap::Args;
 
 use super::{SettingsArgs, startup};
-use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
 use crate::format::frame::NEWEST_LEVEL;
+use crate::node::{Node, Parts};
 
 #[derive(Debug, Args)]
 pub(super) struct FormatLevelArgs {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use super::startup;
 use crate::config::Settings;
-use crate::db::{Node, Parts};
 use crate::engine::Engine;
 use crate::engine::fsck::{
     self, CheckReport, EmbeddingCheck, Finding, QuarantineStatus, Repair, VectorFault,
     VectorFinding,
 };
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::node::{Node, Parts};
 use crate::types::NamespaceName;
 
 /// Options of a check.

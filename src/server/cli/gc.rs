@@ -3,9 +3,9 @@
 use super::retention::note_unrecorded_periods;
 use super::startup;
 use crate::config::Settings;
-use crate::db::{Node, Parts};
 use crate::engine::{Engine, GcReport, ReapReport};
 use crate::error::{Code, Result};
+use crate::node::{Node, Parts};
 use crate::types::NamespaceName;
 
 /// Garbage-collects one namespace, or all including deleted ones. Errors: stops at the first namespace that fails, unless it

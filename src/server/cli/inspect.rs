@@ -4,7 +4,6 @@ use serde_json::{Value as Json, json};
 
 use super::startup;
 use crate::config::Settings;
-use crate::db::Parts;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::access::{self, AccessCheckpoint, AccessEntry, CreatorRecord};
 use crate::format::backup::{BACKUPS, Backup, BackupManifest};
@@ -12,6 +11,7 @@ use crate::format::record::{self, Genesis, Hint, Marker, NameRecord, StoreRecord
 use crate::format::segment::Footer;
 use crate::format::usage::{self, UsageRecord};
 use crate::format::{deletions, dirty, manifest, path, vector_index, wal};
+use crate::node::Parts;
 use crate::store::Bucket;
 
 /// Size of the first read from the end of an index file.

@@ -7,9 +7,9 @@ use elacsym_api::tenancy::Tenancy;
 
 use super::{SettingsArgs, startup};
 use crate::config::Settings;
-use crate::db::{Node, Parts};
 use crate::engine::{RunOptions, RunReport};
 use crate::error::{Code, Error, Result};
+use crate::node::{Node, Parts};
 use crate::observability::log;
 use crate::runtime::Shutdown;
 use crate::runtime::clock::within_ms;

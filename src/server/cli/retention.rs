@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::Args;
 
 use super::{SettingsArgs, startup};
-use crate::db::{Node, Parts};
 use crate::engine::{Admin, RetentionPeriod};
 use crate::error::Result;
+use crate::node::{Node, Parts};
 
 #[derive(Debug, Args)]
 pub(super) struct RetentionArgs {

@@ -47,7 +47,7 @@ mod vecstore;
 mod writer;
 
 use axum::middleware::from_fn_with_state;
-use elacsym_api::Service;
+use elacsym_api::{Service, ServiceParts};
 use tower::ServiceBuilder;
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
@@ -56,7 +56,6 @@ use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove
 use self::state::AppState;
 
 pub use axum::Router;
-pub use elacsym_api::ServiceParts as App;
 pub use routes::routes;
 pub use serve::{Listener, serve};
 pub use table::Route;
@@ -112,8 +111,8 @@ pub(crate) fn metrics_router(
 }
 
 /// Builds a service from its parts, and the router for it.
-pub fn router(app: App) -> Router {
-    service_router(Service::new(app))
+pub fn router(parts: ServiceParts) -> Router {
+    service_router(Service::new(parts))
 }
 
 /// Builds the router for a service. Layers, from the inside out: authorization, observation (request id, timeout, panics, errors, logs,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::EngineOptions;
-use elacsym::store::Bucket;
+use elacsym_engine::engine::EngineOptions;
+use elacsym_engine::store::Bucket;
 use serde_json::{Value, json};
 
 use super::{back_up, names};

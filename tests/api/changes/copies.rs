@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::query::reply::{ComputedValue, SubqueryResult};
-use elacsym::query::request::{Query, QueryRequest, RankBy};
-use elacsym::runtime::SeededEntropy;
-use elacsym::types::policy::RowPolicy;
-use elacsym::types::{Entropy, NamespaceName, WalSeq};
+use elacsym_engine::query::reply::{ComputedValue, SubqueryResult};
+use elacsym_engine::query::request::{Query, QueryRequest, RankBy};
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::types::policy::RowPolicy;
+use elacsym_engine::types::{Entropy, NamespaceName, WalSeq};
 use serde_json::{Value, json};
 
 use super::{by_id, pages};
@@ -261,7 +261,7 @@ async fn expiry_is_not_missed_by_a_server_whose_clock_is_behind_the_writer() {
 /// The feed of a reader who sees the documents that match `filter`, and never the attribute `readers`.
 async fn restricted(rig: &Rig, filter: Value, since: u64) -> String {
     let policy = RowPolicy {
-        filter: Some(elacsym::filter::parse(&filter).expect("a filter")),
+        filter: Some(elacsym_engine::filter::parse(&filter).expect("a filter")),
         hidden: vec!["readers".to_owned()],
     };
     let request = QueryRequest {

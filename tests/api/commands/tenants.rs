@@ -116,7 +116,7 @@ async fn folder_is_kept_up_to_date_under_quotas_and_after_a_restore_and_a_change
     run("snapshot restore t before --overwrite");
     assert_eq!(import("embed_text"), ("456abcd".to_owned(), 0));
 
-    elacsym::store::cloud::provide_tls();
+    elacsym_engine::store::cloud::provide_tls();
     let client = reqwest::Client::builder()
         .no_proxy()
         .build()
@@ -147,7 +147,7 @@ async fn folder_is_kept_up_to_date_under_quotas_and_after_a_restore_and_a_change
     while !send(reqwest::Method::PATCH, "next", json!({"primary": true})).await {
         n_tries += 1;
         assert!(n_tries < 1_200, "the backfill does not end");
-        elacsym::runtime::clock::sleep_ms(100).await;
+        elacsym_engine::runtime::clock::sleep_ms(100).await;
     }
     assert!(send(reqwest::Method::DELETE, "embed_text", json!({})).await);
     provider.take_texts();

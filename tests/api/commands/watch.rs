@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::clock::sleep_ms;
 use serde_json::{Value, json};
 
 use super::files::{folder, import};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::RunOptions;
-use elacsym::engine::fsck::{self, Finding};
-use elacsym::error::Code;
-use elacsym::runtime::SeededEntropy;
-use elacsym::store::Bucket;
-use elacsym::types::NamespaceName;
+use elacsym_engine::engine::RunOptions;
+use elacsym_engine::engine::fsck::{self, Finding};
+use elacsym_engine::error::Code;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::types::NamespaceName;
 use serde_json::{Value, json};
 
 use super::{KeyedStore, first_rows, rig, rows, under};
@@ -68,7 +68,7 @@ async fn create_namespaces(rig: &Rig) {
 }
 
 /// The findings of a check that passes.
-async fn check(rig: &Rig, name: Option<&str>) -> elacsym::error::Result<Vec<Finding>> {
+async fn check(rig: &Rig, name: Option<&str>) -> elacsym_engine::error::Result<Vec<Finding>> {
     let name = name.map(NamespaceName::parse).transpose()?;
     let mut findings = Vec::new();
     fsck::check(

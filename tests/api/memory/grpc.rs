@@ -72,7 +72,7 @@ pub(super) async fn call(
     header: &str,
     message: &Zeros,
 ) -> (u8, String) {
-    elacsym::store::cloud::provide_tls();
+    elacsym_engine::store::cloud::provide_tls();
     let client = reqwest::Client::builder()
         .no_proxy()
         .http2_prior_knowledge();

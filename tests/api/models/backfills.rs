@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use elacsym::runtime::SeededEntropy;
-use elacsym::types::Entropy;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::types::Entropy;
 use serde_json::{Value, json};
 
 use super::mock::{Fault, Provider};

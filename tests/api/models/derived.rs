@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::fsck::{self, EmbeddingCheck, VectorFault};
-use elacsym::format::wal::{self, Body};
-use elacsym::store::Bucket;
-use elacsym::types::{DocId, NamespaceName};
+use elacsym_engine::engine::fsck::{self, EmbeddingCheck, VectorFault};
+use elacsym_engine::format::wal::{self, Body};
 use elacsym_engine::lsm::Entry;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::types::{DocId, NamespaceName};
 use serde_json::{Value, json};
 
 use super::mock::{Fault, Provider, vector_of};

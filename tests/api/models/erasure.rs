@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::Bytes;
-use elacsym::config::ModelSettings;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::Bucket;
-use elacsym::types::NamespaceName;
-use elacsym::types::embedding::{Backfill, EmbeddingUpdate};
+use elacsym_engine::config::ModelSettings;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::types::NamespaceName;
+use elacsym_engine::types::embedding::{Backfill, EmbeddingUpdate};
 use elacsym_store::models::ModelEndpoint;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! The limits of what a local model reads: loads tell of longer texts, and the chunks of an import fit.
 
-use elacsym::config::ModelSettings;
+use elacsym_engine::config::ModelSettings;
 use serde_json::{Value, json};
 
 use super::local::{NAME, TABLE, files, graph, in_folder, write_of};

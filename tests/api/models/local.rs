@@ -7,12 +7,12 @@ use std::sync::Arc;
 use axum::Router;
 use axum::http::{StatusCode, Uri};
 use axum::response::AppendHeaders;
-use elacsym::background::BackgroundOptions;
-use elacsym::config::{ModelApi, ModelSettings, PoolingMode};
-use elacsym::engine::ModelLoading;
-use elacsym::engine::World;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::runtime::{ComputePool, SeededEntropy};
+use elacsym_engine::background::BackgroundOptions;
+use elacsym_engine::config::{ModelApi, ModelSettings, PoolingMode};
+use elacsym_engine::engine::ModelLoading;
+use elacsym_engine::engine::World;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::{ComputePool, SeededEntropy};
 use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use serde_json::{Value, json};
@@ -434,7 +434,10 @@ async fn server_is_not_ready_until_its_local_models_run() {
     )
     .await;
     rig.get("/livez").await;
-    let parts = crate::state_over(rig.engine.clone(), &elacsym::config::Settings::default());
+    let parts = crate::state_over(
+        rig.engine.clone(),
+        &elacsym_engine::config::Settings::default(),
+    );
     let grpc = elacsym::grpc::router(elacsym_api::Service::new(parts));
     let watch = HealthClient::new(grpc)
         .watch(HealthCheckRequest::default())

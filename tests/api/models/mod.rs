@@ -25,8 +25,8 @@ mod stuck;
 mod switch;
 mod writes;
 
-use elacsym::config::ModelSettings;
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::config::ModelSettings;
+use elacsym_engine::runtime::clock::sleep_ms;
 use serde_json::{Value, json};
 
 use self::mock::{Provider, vector_of};

@@ -1,8 +1,8 @@
 //! The calls to providers, and their failures: each ends in a right result, or in a clear error that changes nothing.
 
-use elacsym::config::Secret;
-use elacsym::runtime::SystemClock;
-use elacsym::types::Clock;
+use elacsym_engine::config::Secret;
+use elacsym_engine::runtime::SystemClock;
+use elacsym_engine::types::Clock;
 use serde_json::{Value, json};
 
 use super::mock::{CONTEXT_BYTES, Fault, KEY, vector_of};

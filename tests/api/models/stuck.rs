@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::Bytes;
-use elacsym::config::ModelSettings;
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::config::ModelSettings;
+use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_store::models::ModelEndpoint;
 use parking_lot::Mutex;
 use serde_json::{Value, json};

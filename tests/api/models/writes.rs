@@ -1,7 +1,7 @@
 //! Writes under an embedding: which texts reach the model, and that no order of events parts a text from its vector.
 
-use elacsym::runtime::SeededEntropy;
-use elacsym::types::Entropy;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::types::Entropy;
 use serde_json::{Value, json};
 
 use super::mock::{DIMS, Fault, vector_of};

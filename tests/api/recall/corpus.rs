@@ -1,7 +1,7 @@
 //! Vectors in topics, and the recall of queries among them.
 
-use elacsym::types::DistanceMetric;
-use elacsym::vector::{PreparedQuery, TopK};
+use elacsym_engine::types::DistanceMetric;
+use elacsym_engine::vector::{PreparedQuery, TopK};
 use serde_json::{Value, json};
 
 use super::mixture::Normal;

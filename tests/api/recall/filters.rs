@@ -1,7 +1,7 @@
 //! Recall under filters that follow the vectors, so that the rows nearest to a query do not match.
 
 use axum::http::header;
-use elacsym::types::NamespaceName;
+use elacsym_engine::types::NamespaceName;
 use serde_json::{Value, json};
 
 use super::base64;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use elacsym::runtime::SeededEntropy;
-use elacsym::store::Bucket;
-use elacsym::store::object::ObjectBucket;
-use elacsym::types::{DistanceMetric, Entropy, NamespaceName};
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::types::{DistanceMetric, Entropy, NamespaceName};
 use serde_json::{Value, json};
 
 use super::base64;

@@ -3,10 +3,10 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::Bucket;
-use elacsym::store::object::ObjectBucket;
-use elacsym::types::NamespaceName;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::types::NamespaceName;
 use serde_json::{Value, json};
 
 use super::corpus::{Corpus, TOPICS};
@@ -207,7 +207,7 @@ async fn damaged_codes_of_tenants_give_exact_answers() {
         .into_bytes()
         .expect("it exists")
         .to_vec();
-    let footer = elacsym::format::segment::Footer::find(key, &bytes)
+    let footer = elacsym_engine::format::segment::Footer::find(key, &bytes)
         .expect("a footer")
         .expect("a footer");
     let (_, (start, end)) = footer

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use elacsym::store::Bucket;
+use elacsym_engine::store::Bucket;
 use serde_json::Value;
 
 use crate::{app_over, engine, request, send};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use elacsym::store::{Bucket, open};
+use elacsym_engine::store::{Bucket, open};
 use serde_json::{Value, json};
 
 use super::{ALL_OPTIONS, Story, assert_receipt, holders, of_ann, of_first_id};

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use elacsym::runtime::SeededEntropy;
-use elacsym::types::Entropy;
+use elacsym_engine::runtime::SeededEntropy;
+use elacsym_engine::types::Entropy;
 use serde_json::{Value, json};
 
 use crate::rig::{Rig, ids};

@@ -1,7 +1,7 @@
 //! Damaged index files that snapshots and branches share.
 
-use elacsym::engine::fsck;
-use elacsym::store::Bucket;
+use elacsym_engine::engine::fsck;
+use elacsym_engine::store::Bucket;
 use serde_json::{Value, json};
 
 use crate::branches::{books, compact, fill};

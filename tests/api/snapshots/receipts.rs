@@ -4,12 +4,12 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::Arc;
 
-use elacsym::engine::{BulkLoad, IdempotencyKey, Undo};
-use elacsym::error::Code;
-use elacsym::query::request::Point;
-use elacsym::types::document::{Document, RawValue};
-use elacsym::types::write::WriteBatch;
-use elacsym::types::{NamespaceName, WalSeq};
+use elacsym_engine::engine::{BulkLoad, IdempotencyKey, Undo};
+use elacsym_engine::error::Code;
+use elacsym_engine::query::request::Point;
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::write::WriteBatch;
+use elacsym_engine::types::{NamespaceName, WalSeq};
 use serde_json::{Value, json};
 
 use crate::branches::compact;

@@ -93,7 +93,7 @@ async fn idle_feeds_of_a_namespace_share_one_poll_that_counts_as_no_query() {
         let before = rig.store.snapshot().requests();
         // Out of step, as feeds that were opened at different times are.
         let heartbeats = feeds.iter_mut().zip(0..).map(async |(feed, number)| {
-            elacsym::runtime::clock::sleep_ms(20 * number).await;
+            elacsym_engine::runtime::clock::sleep_ms(20 * number).await;
             assert_eq!(next_rows(feed).await, "");
         });
         join_all(heartbeats).await;

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::clock::sleep_ms;
 use futures::future::join_all;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Requests with the headers of a browser: foreign origins and hosts, CORS, and credentials in a WebSocket's subprotocol.
 
-use elacsym::config::{self, Settings};
 use elacsym::http::routes;
+use elacsym_engine::config::{self, Settings};
 use serde_json::{Value, json};
 
 use super::{KEYS, OPERATOR, Reply, Server, all_rows, request_as, upsert};

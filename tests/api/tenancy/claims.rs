@@ -1,7 +1,7 @@
 //! Tokens in the dialects of identity providers: restrictions that never fail open, separators, audiences and revoked key sets.
 
-use elacsym::config::{JwtSettings, Settings};
-use elacsym::tenancy::Tenancy;
+use elacsym_api::tenancy::Tenancy;
+use elacsym_engine::config::{JwtSettings, Settings};
 use serde_json::{Value, json};
 
 use super::tokens::Issuer;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use elacsym::access::Directory;
-use elacsym::engine::Erase;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::Bucket;
-use elacsym::store::local::LocalBucket;
-use elacsym::store::object::ObjectBucket;
-use elacsym::types::NamespaceName;
-use elacsym::types::document::RawValue;
-use elacsym::types::filter::Filter;
+use elacsym_api::access::Directory;
+use elacsym_engine::engine::Erase;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::local::LocalBucket;
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::types::NamespaceName;
+use elacsym_engine::types::document::RawValue;
+use elacsym_engine::types::filter::Filter;
 use serde_json::{Value, json};
 
 use super::deadline::{SECRET, objects_with, secret_and_other};

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use elacsym::config::{ServerSettings, TlsSettings};
 use elacsym::http::{Listener, Tls, serve};
-use elacsym::runtime::EventLoops;
-use elacsym::runtime::clock::{sleep_ms, within_ms};
+use elacsym_engine::config::{ServerSettings, TlsSettings};
+use elacsym_engine::runtime::EventLoops;
+use elacsym_engine::runtime::clock::{sleep_ms, within_ms};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -54,7 +54,7 @@ impl Authority {
     }
 
     fn client(&self) -> reqwest::ClientBuilder {
-        elacsym::store::cloud::provide_tls();
+        elacsym_engine::store::cloud::provide_tls();
         reqwest::Client::builder()
             .no_proxy()
             .tls_certs_only(reqwest::Certificate::from_pem(self.pem().as_bytes()))

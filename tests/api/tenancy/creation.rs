@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use elacsym::format::access::CREATORS;
-use elacsym::store::Bucket;
-use elacsym::types::quota::Tier;
+use elacsym_engine::format::access::CREATORS;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::types::quota::Tier;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
@@ -197,8 +197,8 @@ async fn namespace_limit_reservation_expires_if_the_creation_crashed() {
         .authenticate(Some(&key))
         .await
         .expect("a valid key");
-    let name = elacsym::types::NamespaceName::parse("q0").expect("a name");
-    let creation = elacsym::engine::Creation {
+    let name = elacsym_engine::types::NamespaceName::parse("q0").expect("a name");
+    let creation = elacsym_engine::engine::Creation {
         name: &name,
         record: 1,
         is_final: true,

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use elacsym::engine::RunOptions;
-use elacsym::format::wal;
-use elacsym::lsm::erasure_rules::Deadline;
-use elacsym::store::Bucket;
+use elacsym_engine::engine::RunOptions;
+use elacsym_engine::format::wal;
+use elacsym_engine::lsm::erasure_rules::Deadline;
+use elacsym_engine::store::Bucket;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use serde_json::{Value, json};
 

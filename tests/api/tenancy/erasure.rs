@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use elacsym::store::Bucket;
+use elacsym_engine::store::Bucket;
 use serde_json::{Value, json};
 
 use super::{OPERATOR, Server, TENANTS, all_rows, request_as, slow_rig, upsert};
@@ -498,7 +498,7 @@ async fn running_erasure_tells_its_progress_and_then_its_receipt() {
             break status;
         }
         steps.push(status["progress"]["step"].take());
-        elacsym::runtime::clock::sleep_ms(1).await;
+        elacsym_engine::runtime::clock::sleep_ms(1).await;
     };
     assert!(steps.contains(&json!("rewriting segments")), "{steps:?}");
     assert_eq!(status["result"]["success"]["rows_erased"], 1, "{status}");

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use elacsym::config::Settings;
-use elacsym::engine::{BulkLoad, EngineOptions};
-use elacsym::error::Code;
-use elacsym::types::NamespaceName;
-use elacsym::types::document::{Document, RawValue};
-use elacsym::types::write::WriteBatch;
+use elacsym_engine::config::Settings;
+use elacsym_engine::engine::{BulkLoad, EngineOptions};
+use elacsym_engine::error::Code;
+use elacsym_engine::types::NamespaceName;
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::write::WriteBatch;
 use futures::future::join_all;
 use serde_json::{Value, json};
 

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use elacsym::config::Settings;
-use elacsym::error::Code;
-use elacsym::format::access::{CHECKPOINTS, ENTRIES, key};
-use elacsym::format::frame::{self, ObjectKind};
-use elacsym::runtime::clock::within_ms;
-use elacsym::store::Bucket;
-use elacsym::types::Timestamp;
+use elacsym_engine::config::Settings;
+use elacsym_engine::error::Code;
+use elacsym_engine::format::access::{CHECKPOINTS, ENTRIES, key};
+use elacsym_engine::format::frame::{self, ObjectKind};
+use elacsym_engine::runtime::clock::within_ms;
+use elacsym_engine::store::Bucket;
+use elacsym_engine::types::Timestamp;
 use futures::StreamExt;
 use serde_json::{Value, json};
 

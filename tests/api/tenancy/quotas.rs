@@ -502,9 +502,10 @@ async fn concurrent_query_quota_is_shared_between_two_servers() {
 
 #[tokio::test]
 async fn default_tier_limits_namespaces_without_quotas_of_their_own() {
-    let server =
-        Server::with(|settings| settings.quota.default_tier = elacsym::types::quota::Tier::Free)
-            .await;
+    let server = Server::with(|settings| {
+        settings.quota.default_tier = elacsym_engine::types::quota::Tier::Free
+    })
+    .await;
     server.write(upsert(0..101)).await.refused(429, "101 / 100");
     server.write(upsert(0..100)).await.ok();
     assert_eq!(

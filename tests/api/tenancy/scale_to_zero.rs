@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::{RunOptions, RunReport};
-use elacsym::lsm::erasure_rules::Deadline;
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::engine::{RunOptions, RunReport};
+use elacsym_engine::lsm::erasure_rules::Deadline;
+use elacsym_engine::runtime::clock::sleep_ms;
 use serde_json::{Value, json};
 
 use super::{KEYS, OPERATOR, Server, all_rows, slow_rig, upsert};

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use axum::http::header;
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::clock::sleep_ms;
 use futures::StreamExt;
 use futures::future::select;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Usage counters: their arithmetic, over restarts and servers, and against the store's own counts.
 
-use elacsym::config::from_options;
-use elacsym::format::usage::{DELTAS, TOTALS};
-use elacsym::store::Bucket;
+use elacsym_engine::config::from_options;
+use elacsym_engine::format::usage::{DELTAS, TOTALS};
+use elacsym_engine::store::Bucket;
 use serde_json::{Value, json};
 
 use super::{OPERATOR, Server, all_rows, upsert};

@@ -1,6 +1,6 @@
 //! The part of the story that needs format level 7: an embedding. Its rows bring their vectors, so no model is called.
 
-use elacsym::config::ModelSettings;
+use elacsym_engine::config::ModelSettings;
 use serde_json::{Value, json};
 
 use super::story::{Step, everything, flush, query, step, write};

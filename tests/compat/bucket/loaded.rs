@@ -1,9 +1,9 @@
 //! The part of the story that needs format level 8: a distributed load, which only the engine offers.
 
-use elacsym::format::deletions;
-use elacsym::types::NamespaceName;
-use elacsym::types::document::{Document, RawValue};
-use elacsym::types::write::WriteBatch;
+use elacsym_engine::format::deletions;
+use elacsym_engine::types::NamespaceName;
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::write::WriteBatch;
 use serde_json::{Value, json};
 
 use super::story::{self, Step, everything, query};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym::engine::fsck::{self, EmbeddingCheck};
-use elacsym::types::NamespaceName;
+use elacsym_engine::engine::fsck::{self, EmbeddingCheck};
+use elacsym_engine::types::NamespaceName;
 use elacsym_store::models::ModelEndpoint;
 use serde_json::{Value, json};
 

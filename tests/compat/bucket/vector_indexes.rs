@@ -1,6 +1,6 @@
 //! The vector indexes of the golden buckets: searched as they are, replaced, and built anew.
 
-use elacsym::format::vector_index::identify;
+use elacsym_engine::format::vector_index::identify;
 use serde_json::{Value, json};
 
 use super::world::{Folder, Server};

@@ -5,20 +5,21 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::Request;
 use bytes::Bytes;
-use elacsym::config::{ServerSettings, Settings};
-use elacsym::engine::fsck::{self, Finding};
-use elacsym::engine::{Compaction, Engine, EngineOptions, VectorIndexOptions, World};
-use elacsym::format::frame::NEWEST_LEVEL;
-use elacsym::format::path;
-use elacsym::format::record::{self, StoreRecord};
-use elacsym::http::{App, router};
-use elacsym::lsm::Rotation;
-use elacsym::runtime::{ComputePool, ManualClock, MemoryBudget, SeededEntropy};
-use elacsym::store::Bucket;
-use elacsym::store::open::{StoreOptions, open};
-use elacsym::telemetry::Metrics;
-use elacsym::tenancy::Tenancy;
-use elacsym::types::{NamespaceId, NamespaceName, Timestamp};
+use elacsym::http::router;
+use elacsym_api::ServiceParts;
+use elacsym_api::tenancy::Tenancy;
+use elacsym_engine::config::{ServerSettings, Settings};
+use elacsym_engine::engine::fsck::{self, Finding};
+use elacsym_engine::engine::{Compaction, Engine, EngineOptions, VectorIndexOptions, World};
+use elacsym_engine::format::frame::NEWEST_LEVEL;
+use elacsym_engine::format::path;
+use elacsym_engine::format::record::{self, StoreRecord};
+use elacsym_engine::lsm::Rotation;
+use elacsym_engine::runtime::{ComputePool, ManualClock, MemoryBudget, SeededEntropy};
+use elacsym_engine::store::Bucket;
+use elacsym_engine::store::open::{StoreOptions, open};
+use elacsym_engine::telemetry::Metrics;
+use elacsym_engine::types::{NamespaceId, NamespaceName, Timestamp};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -139,7 +140,7 @@ impl Server {
         };
         change(&mut options);
         let engine = Engine::new(world, options);
-        let app = router(App {
+        let app = router(ServiceParts {
             engine: engine.clone(),
             tenancy: Arc::new(Tenancy::new(&engine, &Settings::default()).expect("valid settings")),
             metrics,

@@ -6,20 +6,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use elacsym::engine::fsck::{self, Finding};
-use elacsym::engine::{Compaction, Engine, EngineOptions, World};
-use elacsym::error::Result;
-use elacsym::format::path;
-use elacsym::format::record::{self, Marker, StoreRecord};
-use elacsym::query::reply::Row;
-use elacsym::query::request::{Consistency, Include, OrderKey, Paging, Query, RankBy};
-use elacsym::runtime::{ComputePool, ManualClock, SeededEntropy};
-use elacsym::store::{Bucket, StoreOptions, open};
-use elacsym::telemetry::Metrics;
-use elacsym::types::document::{Document, RawValue};
-use elacsym::types::filter::{CompareOp, Filter};
-use elacsym::types::write::WriteBatch;
-use elacsym::types::{DistanceMetric, NamespaceId, NamespaceName, Timestamp, WalSeq};
+use elacsym_engine::engine::fsck::{self, Finding};
+use elacsym_engine::engine::{Compaction, Engine, EngineOptions, World};
+use elacsym_engine::error::Result;
+use elacsym_engine::format::path;
+use elacsym_engine::format::record::{self, Marker, StoreRecord};
+use elacsym_engine::query::reply::Row;
+use elacsym_engine::query::request::{Consistency, Include, OrderKey, Paging, Query, RankBy};
+use elacsym_engine::runtime::{ComputePool, ManualClock, SeededEntropy};
+use elacsym_engine::store::{Bucket, StoreOptions, open};
+use elacsym_engine::telemetry::Metrics;
+use elacsym_engine::types::document::{Document, RawValue};
+use elacsym_engine::types::filter::{CompareOp, Filter};
+use elacsym_engine::types::write::WriteBatch;
+use elacsym_engine::types::{DistanceMetric, NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 use crate::objects::{Objects, read_all};
 

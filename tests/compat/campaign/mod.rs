@@ -10,7 +10,7 @@ mod library;
 
 use std::collections::BTreeMap;
 
-use elacsym::error::{Code, Error, ErrorKind};
+use elacsym_engine::error::{Code, Error, ErrorKind};
 use library::{Library, QueryOutputs};
 
 use crate::objects::kind_of;

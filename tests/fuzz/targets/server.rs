@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
-use elacsym::config::Settings;
-use elacsym::engine::{Engine, EngineOptions, World};
-use elacsym::http::{App, Router, router};
-use elacsym::runtime::{ComputePool, ManualClock, MemoryBudget, SeededEntropy};
-use elacsym::store::object::ObjectBucket;
-use elacsym::telemetry::Metrics;
-use elacsym::tenancy::Tenancy;
-use elacsym::types::Timestamp;
+use elacsym::http::{Router, router};
+use elacsym_api::ServiceParts;
+use elacsym_api::tenancy::Tenancy;
+use elacsym_engine::config::Settings;
+use elacsym_engine::engine::{Engine, EngineOptions, World};
+use elacsym_engine::runtime::{ComputePool, ManualClock, MemoryBudget, SeededEntropy};
+use elacsym_engine::store::object::ObjectBucket;
+use elacsym_engine::telemetry::Metrics;
+use elacsym_engine::types::Timestamp;
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 use tower::ServiceExt;
@@ -50,7 +51,7 @@ impl Server {
             let engine = Engine::new(world.clone(), EngineOptions::default());
             let tenancy = Tenancy::new(&engine, &settings).expect("valid settings");
             tenancy.load().await.expect("the key set");
-            router(App {
+            router(ServiceParts {
                 engine,
                 tenancy: Arc::new(tenancy),
                 metrics: world.metrics,

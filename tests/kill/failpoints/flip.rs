@@ -1,6 +1,6 @@
 //! Transient and persistent bit flips in segment blocks being read.
 
-use elacsym::runtime::failpoint::VARIABLE;
+use elacsym_engine::runtime::failpoint::VARIABLE;
 
 use super::stage::{InitialState, NAMESPACE, Stages};
 use crate::client::Client;

@@ -9,7 +9,7 @@ use super::stage::{InitialState, NAMESPACE, Stages, named};
 use crate::client::Client;
 use crate::kills::audit;
 use crate::server::{Process, Server};
-use elacsym::runtime::failpoint::VARIABLE;
+use elacsym_engine::runtime::failpoint::VARIABLE;
 
 /// Eager truncation, short claim expiry, continuous merges and immediate collection of their inputs.
 pub(super) const FLUSHING: [&str; 7] = [

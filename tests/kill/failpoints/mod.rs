@@ -15,8 +15,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use elacsym::runtime::IS_QUICK_BUILD;
-use elacsym::runtime::failpoint::VARIABLE;
+use elacsym_engine::runtime::IS_QUICK_BUILD;
+use elacsym_engine::runtime::failpoint::VARIABLE;
 
 use crate::client::{Client, Values};
 use crate::journal::{Journal, SeriesOutcome};

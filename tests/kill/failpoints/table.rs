@@ -1,6 +1,6 @@
 //! The guarantees for each failpoint and action.
 
-use elacsym::runtime::failpoint::{Action, FailPoint};
+use elacsym_engine::runtime::failpoint::{Action, FailPoint};
 
 use super::stage::{InitialState, Leftovers, WRITERS};
 

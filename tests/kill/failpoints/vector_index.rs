@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use elacsym::runtime::failpoint::VARIABLE;
+use elacsym_engine::runtime::failpoint::VARIABLE;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

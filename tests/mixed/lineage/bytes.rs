@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use elacsym::store::StoreKind;
+use elacsym_engine::store::StoreKind;
 use harness::scan::Scan;
 use harness::store::{Store, StoreDefect};
 

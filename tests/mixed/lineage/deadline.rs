@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use elacsym::engine::RunOptions;
-use elacsym::error::Code;
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::engine::RunOptions;
+use elacsym_engine::error::Code;
+use elacsym_engine::runtime::clock::sleep_ms;
 
 use super::model::{Life, Model, VersionNumber};
 use super::step::Step;

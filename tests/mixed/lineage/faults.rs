@@ -1,6 +1,6 @@
 //! Sends one request, calmly or beside store faults and a kill.
 
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::clock::sleep_ms;
 use harness::trap::Trap;
 use serde_json::Value;
 

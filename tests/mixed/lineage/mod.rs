@@ -25,10 +25,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use elacsym::engine::EngineOptions;
-use elacsym::lsm::erasure_rules::Deadline;
-use elacsym::runtime::clock::{sleep_ms, within_ms};
-use elacsym::store::StoreKind;
+use elacsym_engine::engine::EngineOptions;
+use elacsym_engine::lsm::erasure_rules::Deadline;
+use elacsym_engine::runtime::clock::{sleep_ms, within_ms};
+use elacsym_engine::store::StoreKind;
 use harness::keys::KeyService;
 use harness::node::NodeOptions;
 use harness::seeds::{Outcome, in_virtual_time, run_seeds};

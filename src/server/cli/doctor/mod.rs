@@ -11,9 +11,9 @@ pub(super) use self::thorough::examine;
 use super::startup;
 use crate::access::Authenticator;
 use crate::config::Settings;
-use crate::db::{Node, Parts, preflight};
 use crate::error::Result;
 use crate::http::Tls;
+use crate::node::{Node, Parts, preflight};
 use crate::store::{self, Bucket, Provider};
 use crate::vector::kernel;
 

@@ -11,8 +11,8 @@ use futures::future::try_join_all;
 
 use super::objects::{RACING_MS_MAX, unfit_error};
 use crate::config::{Settings, UsageSettings};
-use crate::db::{Node, Parts};
 use crate::error::Result;
+use crate::node::{Node, Parts};
 use crate::store::count::{CountingLayer, StoreCounts};
 
 const WRITERS: u64 = 4;

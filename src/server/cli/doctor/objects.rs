@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use futures::future::join_all;
 
-use crate::db::Parts;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::node::Parts;
 use crate::store::{CreateOutcome, StoreError};
 
 /// A store that checks and writes in two steps fails only some races.

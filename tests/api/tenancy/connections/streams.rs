@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
-use elacsym::config::{ServerSettings, Settings};
 use elacsym::http::{Listener, serve};
-use elacsym::runtime::EventLoops;
-use elacsym::runtime::clock::within_ms;
+use elacsym_engine::config::{ServerSettings, Settings};
+use elacsym_engine::runtime::EventLoops;
+use elacsym_engine::runtime::clock::within_ms;
 use futures::{StreamExt, stream};
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -50,7 +50,7 @@ async fn grpc_router() -> Router {
 }
 
 async fn call(address: SocketAddr, path: &str, messages: &[Vec<u8>]) -> reqwest::Response {
-    elacsym::store::cloud::provide_tls();
+    elacsym_engine::store::cloud::provide_tls();
     let frame =
         |message: &Vec<u8>| [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat();
     let client = reqwest::Client::builder()
