@@ -18,9 +18,9 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_digests(&settings.auth, &mut problems);
     check_bodies(&settings.server, &mut problems);
     check_storage(&settings.storage, &mut problems);
-    if !matches!(settings.wal.format_level, 2..=17) {
+    if settings.wal.format_level > 17 {
         problems.push(format!(
-            "`wal.format_level` is unknown: expected 2 to 17, found {}",
+            "`wal.format_level` is unknown: expected 16 or 17, found {}",
             settings.wal.format_level
         ));
     }
@@ -101,12 +101,6 @@ fn check_erasure(settings: &Settings, problems: &mut Vec<String>) {
                 seconds(deadline_ms)
             ));
         }
-    }
-    if settings.wal.format_level < 15 {
-        problems.push(format!(
-            "`retention.erasure_deadline` needs `wal.format_level` 15, found {}",
-            settings.wal.format_level
-        ));
     }
 }
 

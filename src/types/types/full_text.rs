@@ -143,11 +143,6 @@ impl Language {
         }
     }
 
-    /// Whether the language has a stop word list, as each has.
-    pub fn has_stopwords(self) -> bool {
-        true
-    }
-
     /// Whether its stop words need a newer format level. An older server would keep them, under the same analysis.
     pub(super) fn has_later_stopwords(self) -> bool {
         matches!(
