@@ -2,7 +2,8 @@
 //!
 //! The budgets bound each kind of work, and together exceed the limit. So the real use decides, in three steps: the cache shrinks, then
 //! large reservations of every budget wait or fail, and at last large computations of requests are ended. `policy.rs` has the thresholds.
-//! Background jobs cannot fail for lack of room, so they claim their memory ahead, and requests leave it free.
+//! Background jobs cannot fail for lack of room, so they claim their memory ahead, and requests leave it free. Small work has a reserve
+//! beyond all claims, so that it goes on meanwhile.
 //!
 //! Memory belongs to the process, so there is one limit. A program that embeds the engine has none, since most of its memory is its own.
 
@@ -50,8 +51,22 @@ pub trait ShrinkableCache: Send + Sync {
 pub(super) struct Claim {
     bytes: u64,
     since_ms: u64,
-    /// False while its owner waits. Later large work then waits behind it, or a stream of it would take all room that comes free.
-    is_granted: bool,
+    state: ClaimState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ClaimState {
+    /// Later work waits behind it, or a stream of that would take all room that comes free.
+    Waiting,
+    Granted,
+    /// Granted from the reserve for small work, which it occupies until it is dropped.
+    InReserve,
+}
+
+impl Claim {
+    pub(super) fn is_in_reserve(&self) -> bool {
+        self.state == ClaimState::InReserve
+    }
 }
 
 /// The memory that a background job may take, until this is dropped.
@@ -181,7 +196,8 @@ pub(super) async fn claim(bytes: u64, wait_ms: u64) -> Result<Option<Arc<Claim>>
         }
         if waiting_claim.is_none() {
             limit.metrics.waits_total.inc();
-            waiting_claim = Some(limit.push_claim(&mut limit.claims.lock(), bytes, false));
+            waiting_claim =
+                Some(limit.push_claim(&mut limit.claims.lock(), bytes, ClaimState::Waiting));
         }
         let _wait = Wait::Admission.begin();
         sleep_ms(RETRY_MS).await;
@@ -202,7 +218,7 @@ fn claimed_bytes(claims: &mut Vec<Weak<Claim>>, place: Place<'_>, now_ms: u64) -
     claims.retain(|claim| {
         let Some(claim) = claim
             .upgrade()
-            .filter(|claim| now_ms < claim.since_ms + CLAIM_MS)
+            .filter(|claim| claim.is_in_reserve() || now_ms < claim.since_ms + CLAIM_MS)
         else {
             return false;
         };
@@ -211,12 +227,20 @@ fn claimed_bytes(claims: &mut Vec<Weak<Claim>>, place: Place<'_>, now_ms: u64) -
             Place::Of(own_claim) => claim.since_ms < own_claim.since_ms,
             Place::Last => true,
         };
-        if is_ahead || claim.is_granted {
+        if claim.state == ClaimState::Granted || (claim.state == ClaimState::Waiting && is_ahead) {
             total_bytes += claim.bytes;
         }
         true
     });
     total_bytes
+}
+
+fn used_reserve_bytes(claims: &[Weak<Claim>]) -> u64 {
+    let claims = claims.iter().filter_map(Weak::upgrade);
+    claims
+        .filter(|claim| claim.is_in_reserve())
+        .map(|claim| claim.bytes)
+        .sum()
 }
 
 impl MemoryLimit {
@@ -247,9 +271,6 @@ impl MemoryLimit {
         watcher: &Thread,
         place: Place<'_>,
     ) -> Option<Arc<Claim>> {
-        let is_small = policy::is_small_work(bytes + held_bytes, self.limit_bytes);
-        // Behind large work that waits for a job to end, small work would wait as long.
-        let place = if is_small { Place::First } else { place };
         let resident_bytes = memory::resident_bytes().unwrap_or_default();
         let mut claims = self.claims.lock();
         let mut usage = self.usage_with(resident_bytes, &mut claims, place);
@@ -257,24 +278,26 @@ impl MemoryLimit {
         if usage.excess_bytes() > 0 {
             watcher.unpark();
         }
-        if is_small {
-            usage = usage.for_small_work(held_bytes > 0);
-        }
-        usage
-            .has_room()
-            .then(|| self.push_claim(&mut claims, bytes, true))
+        let state = if usage.has_room() {
+            ClaimState::Granted
+        } else if usage.fits_reserve(bytes, held_bytes, used_reserve_bytes(&claims)) {
+            ClaimState::InReserve
+        } else {
+            return None;
+        };
+        Some(self.push_claim(&mut claims, bytes, state))
     }
 
     fn push_claim(
         &self,
         claims: &mut Vec<Weak<Claim>>,
         bytes: u64,
-        is_granted: bool,
+        state: ClaimState,
     ) -> Arc<Claim> {
         let claim = Arc::new(Claim {
             bytes: policy::counted_bytes(bytes, self.limit_bytes),
             since_ms: self.clock.monotonic_ms(),
-            is_granted,
+            state,
         });
         claims.push(Arc::downgrade(&claim));
         claim
@@ -335,16 +358,22 @@ mod tests {
 
     #[test]
     fn waiting_claim_holds_up_only_later_ones_and_every_claim_ends() {
-        let claim = |bytes, since_ms, is_granted| {
+        let claim = |bytes, since_ms, state| {
             Arc::new(Claim {
                 bytes,
                 since_ms,
-                is_granted,
+                state,
             })
         };
-        let held = [claim(1, 0, false), claim(10, 1, false), claim(100, 2, true)];
+        let held = [
+            claim(1, 0, ClaimState::Waiting),
+            claim(10, 1, ClaimState::Waiting),
+            claim(100, 2, ClaimState::Granted),
+        ];
+        let in_reserve = claim(10_000, 0, ClaimState::InReserve);
         let mut claims = Vec::from_iter(held.iter().map(Arc::downgrade));
-        claims.push(Arc::downgrade(&claim(1_000, 2, true)));
+        claims.push(Arc::downgrade(&claim(1_000, 2, ClaimState::Granted)));
+        claims.push(Arc::downgrade(&in_reserve));
         for (place, now_ms, expected) in [
             (Place::First, 2, 100),
             (Place::Of(&held[0]), 2, 100),
@@ -354,7 +383,10 @@ mod tests {
             (Place::Last, CLAIM_MS + 2, 0),
         ] {
             assert_eq!(claimed_bytes(&mut claims, place, now_ms), expected);
+            assert_eq!(used_reserve_bytes(&claims), 10_000);
         }
+        drop(in_reserve);
+        assert_eq!(claimed_bytes(&mut claims, Place::Last, CLAIM_MS + 2), 0);
         assert!(claims.is_empty());
     }
 }

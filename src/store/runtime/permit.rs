@@ -312,9 +312,7 @@ impl MemoryBudget {
         if bytes + held_bytes >= self.large_bytes {
             let claim = memory_limit::try_claim(bytes, held_bytes)?;
             // A holder that grows allocates each step at once.
-            if held_bytes == 0 {
-                permit.claim = claim;
-            }
+            permit.claim = claim.filter(|claim| held_bytes == 0 || claim.is_in_reserve());
         }
         Ok(permit)
     }

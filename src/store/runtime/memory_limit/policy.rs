@@ -19,9 +19,10 @@ const FREE_JOBS_DIVISOR: u64 = 16;
 const JOBS_MAX_SIXTEENTHS: u64 = 7;
 /// Work of up to this fraction of the limit is small, such as an ordinary write or a step of a query.
 const SMALL_WORK_DIVISOR: u64 = 32;
-/// Small work leaves the jobs only so many sixteenths. Much of what they claim is resident already, and an index build keeps its
-/// claim for minutes, during which the server must stay useful.
-const JOBS_MAX_SIXTEENTHS_FOR_SMALL_WORK: u64 = 3;
+/// The sixteenths that small work may hold without room, and the resident memory up to which it may. Claims are generous and partly
+/// resident, and an index build keeps its own for minutes, during which the server must stay useful.
+const RESERVE_SIXTEENTHS: u64 = 2;
+const RESERVE_RESIDENT_SIXTEENTHS: u64 = 14;
 /// A reservation counts as no more than this fraction of the limit, since many are generous estimates.
 const CLAIM_MAX_DIVISOR: u64 = 4;
 /// The growth of a process that the pauses between two looks allow for.
@@ -34,11 +35,6 @@ pub(super) const ALLOWANCE_BYTES_MIN: u64 = 64 << 20;
 /// The size with which a reservation counts.
 pub(super) fn counted_bytes(reserved_bytes: u64, limit_bytes: u64) -> u64 {
     reserved_bytes.min(limit_bytes / CLAIM_MAX_DIVISOR)
-}
-
-/// Whether work that takes `total_bytes` in all goes ahead of larger work, and of part of the claims of background jobs.
-pub(super) fn is_small_work(total_bytes: u64, limit_bytes: u64) -> bool {
-    total_bytes <= limit_bytes / SMALL_WORK_DIVISOR
 }
 
 /// A measurement of the memory of the process.
@@ -65,19 +61,11 @@ impl Usage {
         self.resident_bytes + self.claimed_bytes + job_bytes.saturating_sub(free_job_bytes)
     }
 
-    /// The usage by which small work is admitted. Work that `is_under_way` cannot wait, and to refuse it would waste its upload, so
-    /// only memory that is in use stops it.
-    pub(super) fn for_small_work(self, is_under_way: bool) -> Self {
-        if is_under_way {
-            return Self {
-                job_bytes: 0,
-                ..self
-            };
-        }
-        let job_bytes = self
-            .job_bytes
-            .min(self.sixteenths(JOBS_MAX_SIXTEENTHS_FOR_SMALL_WORK));
-        Self { job_bytes, ..self }
+    /// Whether work that holds `held_bytes` may take `bytes` from the reserve for small work, of which `used_bytes` are taken.
+    pub(super) fn fits_reserve(self, bytes: u64, held_bytes: u64, used_bytes: u64) -> bool {
+        bytes + held_bytes <= self.limit_bytes / SMALL_WORK_DIVISOR
+            && bytes + used_bytes <= self.sixteenths(RESERVE_SIXTEENTHS)
+            && bytes + self.resident_bytes <= self.sixteenths(RESERVE_RESIDENT_SIXTEENTHS)
     }
 
     fn cache_min_bytes(self) -> u64 {
@@ -200,16 +188,24 @@ mod tests {
     }
 
     #[test]
-    fn small_work_has_room_beside_all_jobs_until_the_memory_is_really_in_use() {
-        let beside_jobs = |work_mib| Usage {
+    fn small_work_has_a_reserve_beside_all_claims_until_the_memory_is_really_in_use() {
+        let beside_claims = |work_mib| Usage {
             job_bytes: 448 * MIB,
-            ..usage(work_mib, 128, 16)
+            ..usage(work_mib, 128, 256)
         };
-        assert!(!beside_jobs(500).has_room());
-        assert!(beside_jobs(500).for_small_work(false).has_room());
-        assert!(!beside_jobs(600).for_small_work(false).has_room());
-        assert!(beside_jobs(600).for_small_work(true).has_room());
-        assert!(!beside_jobs(700).for_small_work(true).has_room());
+        assert!(!beside_claims(100).has_room());
+        for (work_mib, step_mib, held_mib, used_mib, fits) in [
+            (760, 8, 24, 120, true),
+            (761, 8, 24, 120, false),
+            (760, 8, 25, 120, false),
+            (760, 8, 24, 121, false),
+        ] {
+            let usage = beside_claims(work_mib);
+            assert_eq!(
+                usage.fits_reserve(step_mib * MIB, held_mib * MIB, used_mib * MIB),
+                fits
+            );
+        }
     }
 
     #[test]
