@@ -241,6 +241,8 @@ struct Buffer {
     bytes: Vec<u8>,
     permits: Vec<Permit>,
     budget: MemoryBudget,
+    /// The memory that the request will take, or 0 if that is unknown.
+    expected_bytes: u64,
     /// The memory for which the request would wait for a turn. `None` if it has waited, or its size is unknown.
     turn_bytes: Option<u64>,
     turn: Option<Permit>,
@@ -252,6 +254,7 @@ impl Buffer {
             bytes: Vec::new(),
             permits: Vec::new(),
             budget,
+            expected_bytes: turn_bytes.unwrap_or(0),
             turn_bytes,
             turn: None,
         }
@@ -284,7 +287,8 @@ impl Buffer {
                 drop(self.budget.try_reserve(missing_bytes, held_bytes)?);
             }
         }
-        let extra_permit = self.budget.reserve(extra_bytes).await?;
+        let total_bytes = self.expected_bytes.max(capacity);
+        let extra_permit = self.budget.reserve_part(extra_bytes, total_bytes).await?;
         self.permits.push(extra_permit);
         // Both limits are far below `usize::MAX`.
         self.bytes

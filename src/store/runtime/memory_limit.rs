@@ -169,18 +169,22 @@ pub fn enforce(
         .map_err(|_| Error::internal("the process has a memory limit already"))
 }
 
-/// Admits a large reservation of a caller that holds `held_bytes`, if the process has room for it. Errors: `Unavailable` with a retry delay.
-pub(super) fn try_claim(bytes: u64, held_bytes: u64) -> Result<Option<Arc<Claim>>> {
+/// Admits a large reservation for work that takes `total_bytes`, if the process has room for it. Errors: `Unavailable` with a retry delay.
+pub(super) fn try_claim(bytes: u64, total_bytes: u64) -> Result<Option<Arc<Claim>>> {
     let Some((limit, watcher)) = PROCESS_LIMIT.get() else {
         return Ok(None);
     };
     // The work is under way, and so goes ahead of all that waits.
-    let claim = limit.try_claim(bytes, held_bytes, watcher, Place::First);
+    let claim = limit.try_claim(bytes, total_bytes, watcher, Place::First);
     claim.map(Some).ok_or_else(|| limit.refusal())
 }
 
 /// Like `try_claim`, but waits up to `wait_ms` for room. Cancel safe.
-pub(super) async fn claim(bytes: u64, wait_ms: u64) -> Result<Option<Arc<Claim>>> {
+pub(super) async fn claim(
+    bytes: u64,
+    total_bytes: u64,
+    wait_ms: u64,
+) -> Result<Option<Arc<Claim>>> {
     let Some((limit, watcher)) = PROCESS_LIMIT.get() else {
         return Ok(None);
     };
@@ -188,7 +192,7 @@ pub(super) async fn claim(bytes: u64, wait_ms: u64) -> Result<Option<Arc<Claim>>
     let mut waiting_claim = None;
     loop {
         let place = waiting_claim.as_ref().map_or(Place::Last, Place::Of);
-        if let Some(claim) = limit.try_claim(bytes, 0, watcher, place) {
+        if let Some(claim) = limit.try_claim(bytes, total_bytes, watcher, place) {
             return Ok(Some(claim));
         }
         if limit.clock.monotonic_ms() >= deadline_ms {
@@ -267,7 +271,7 @@ impl MemoryLimit {
     fn try_claim(
         &self,
         bytes: u64,
-        held_bytes: u64,
+        total_bytes: u64,
         watcher: &Thread,
         place: Place<'_>,
     ) -> Option<Arc<Claim>> {
@@ -280,7 +284,7 @@ impl MemoryLimit {
         }
         let state = if usage.has_room() {
             ClaimState::Granted
-        } else if usage.fits_reserve(bytes, held_bytes, used_reserve_bytes(&claims)) {
+        } else if usage.fits_reserve(bytes, total_bytes, used_reserve_bytes(&claims)) {
             ClaimState::InReserve
         } else {
             return None;

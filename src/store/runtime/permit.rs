@@ -240,6 +240,11 @@ impl MemoryBudget {
     ///
     /// Errors: `TooLarge` above the whole budget, `Unavailable` with a retry delay on timeout. Cancel safe: nothing is reserved.
     pub async fn reserve(&self, bytes: u64) -> Result<Permit> {
+        self.reserve_part(bytes, bytes).await
+    }
+
+    /// Like `reserve`, for one step of work that takes `total_bytes`, so that large work does not pass for small.
+    pub async fn reserve_part(&self, bytes: u64, total_bytes: u64) -> Result<Permit> {
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES))
             .ok()
             .filter(|units| *units <= self.total_units)
@@ -247,7 +252,7 @@ impl MemoryBudget {
         if self.may_use_spare
             && let Ok(permit) = self.try_take(bytes, 0)
         {
-            return self.with_room(permit, self.wait_ms).await;
+            return self.with_room(permit, total_bytes, self.wait_ms).await;
         }
         let acquire = async {
             // Shares come first, so that a holder above its share does not block the queue of the whole budget.
@@ -264,7 +269,7 @@ impl MemoryBudget {
             })
         };
         match within_ms(self.wait_ms, acquire).await {
-            Some(Ok(permit)) => self.with_room(permit, self.wait_ms).await,
+            Some(Ok(permit)) => self.with_room(permit, total_bytes, self.wait_ms).await,
             Some(Err(_)) => Err(Error::internal(format!(
                 "the memory for {} is closed",
                 self.purpose
@@ -288,13 +293,19 @@ impl MemoryBudget {
         };
         let permit = within_ms(self.wait_ms, acquire).await;
         let permit = permit.ok_or_else(|| self.exhausted_error(bytes, self.wait_ms))??;
-        self.with_room(permit, RESPONSE_ROOM_WAIT_MS).await
+        self.with_room(permit, bytes, RESPONSE_ROOM_WAIT_MS).await
     }
 
     /// Waits for room under the limit of the process, if the reservation is large.
-    async fn with_room(&self, mut permit: Permit, wait_ms: u64) -> Result<Permit> {
+    async fn with_room(
+        &self,
+        mut permit: Permit,
+        total_bytes: u64,
+        wait_ms: u64,
+    ) -> Result<Permit> {
         if permit.bytes >= self.large_bytes {
-            permit.claim = Box::pin(memory_limit::claim(permit.bytes, wait_ms)).await?;
+            permit.claim =
+                Box::pin(memory_limit::claim(permit.bytes, total_bytes, wait_ms)).await?;
         }
         Ok(permit)
     }
@@ -310,7 +321,7 @@ impl MemoryBudget {
     pub fn try_reserve(&self, bytes: u64, held_bytes: u64) -> Result<Permit> {
         let mut permit = self.try_take(bytes, held_bytes)?;
         if bytes + held_bytes >= self.large_bytes {
-            let claim = memory_limit::try_claim(bytes, held_bytes)?;
+            let claim = memory_limit::try_claim(bytes, bytes + held_bytes)?;
             // A holder that grows allocates each step at once.
             permit.claim = claim.filter(|claim| held_bytes == 0 || claim.is_in_reserve());
         }

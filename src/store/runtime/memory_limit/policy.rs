@@ -61,9 +61,9 @@ impl Usage {
         self.resident_bytes + self.claimed_bytes + job_bytes.saturating_sub(free_job_bytes)
     }
 
-    /// Whether work that holds `held_bytes` may take `bytes` from the reserve for small work, of which `used_bytes` are taken.
-    pub(super) fn fits_reserve(self, bytes: u64, held_bytes: u64, used_bytes: u64) -> bool {
-        bytes + held_bytes <= self.limit_bytes / SMALL_WORK_DIVISOR
+    /// Whether work of `total_bytes` may take `bytes` from the reserve for small work, of which `used_bytes` are taken.
+    pub(super) fn fits_reserve(self, bytes: u64, total_bytes: u64, used_bytes: u64) -> bool {
+        total_bytes <= self.limit_bytes / SMALL_WORK_DIVISOR
             && bytes + used_bytes <= self.sixteenths(RESERVE_SIXTEENTHS)
             && bytes + self.resident_bytes <= self.sixteenths(RESERVE_RESIDENT_SIXTEENTHS)
     }
@@ -194,15 +194,15 @@ mod tests {
             ..usage(work_mib, 128, 256)
         };
         assert!(!beside_claims(100).has_room());
-        for (work_mib, step_mib, held_mib, used_mib, fits) in [
-            (760, 8, 24, 120, true),
-            (761, 8, 24, 120, false),
-            (760, 8, 25, 120, false),
-            (760, 8, 24, 121, false),
+        for (work_mib, step_mib, total_mib, used_mib, fits) in [
+            (760, 8, 32, 120, true),
+            (761, 8, 32, 120, false),
+            (760, 8, 33, 120, false),
+            (760, 8, 32, 121, false),
         ] {
             let usage = beside_claims(work_mib);
             assert_eq!(
-                usage.fits_reserve(step_mib * MIB, held_mib * MIB, used_mib * MIB),
+                usage.fits_reserve(step_mib * MIB, total_mib * MIB, used_mib * MIB),
                 fits
             );
         }
