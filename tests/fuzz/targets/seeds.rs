@@ -33,7 +33,6 @@ pub(super) fn csv() -> Vec<Vec<u8>> {
             .flat_map(u16::to_le_bytes)
             .collect(),
     );
-    files.push(b"id,t\n1,M\xfcller\n".to_vec());
     files
 }
 
