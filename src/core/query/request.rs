@@ -3,6 +3,7 @@
 mod fingerprint;
 mod refinement;
 mod score;
+mod search;
 mod vector;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use crate::types::{DistanceMetric, NamespaceId, NamespaceName, Timestamp, WalSeq
 pub use fingerprint::Fingerprint;
 pub use refinement::{Diversity, FusedRanking, Refinement};
 pub use score::{Curve, ScoreExpr};
+pub use search::{Facet, SearchBox, SearchField, SearchQuery};
 pub use vector::{Embed, VectorInput};
 
 /// The ranking of a query.
@@ -551,51 +553,4 @@ impl From<Query> for QueryRequest {
             ..Self::new(vec![Subquery::Rows(query)])
         }
     }
-}
-
-/// A requested facet.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Facet {
-    /// A filterable attribute; each distinct element of a list counts.
-    pub attribute: String,
-    /// Maximum values to return.
-    pub limit: usize,
-}
-
-/// A subquery with a search box, facets or both.
-#[derive(Debug, Clone, PartialEq)]
-pub struct SearchQuery {
-    /// Rows or aggregates. The search box narrows them, and ranks rows that have no other ranking.
-    pub base: Subquery,
-    /// The search box.
-    pub search: Option<SearchBox>,
-    /// The facets; an empty list counts only the matches.
-    pub facets: Option<Vec<Facet>>,
-}
-
-/// The text of a search box, and the application's options for it.
-#[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
-pub struct SearchBox {
-    /// The text as typed.
-    pub text: String,
-    /// The attributes that unqualified words search; if empty, all with full-text search.
-    pub fields: Vec<SearchField>,
-    /// Whether words without an operator are all required.
-    pub requires_all: bool,
-    /// Whether the last word may be unfinished.
-    pub last_as_prefix: bool,
-    /// Whether words that no document contains are corrected.
-    pub corrects_typos: bool,
-    /// The weight of the text's embedding against its words, 0 to 1. Needs an embedded attribute.
-    pub semantic: Option<f64>,
-}
-
-/// A default attribute of a search box.
-#[derive(Debug, Clone, PartialEq)]
-pub struct SearchField {
-    /// The attribute.
-    pub attribute: String,
-    /// The positive factor of its scores.
-    pub weight: f64,
 }

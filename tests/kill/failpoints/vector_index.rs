@@ -147,7 +147,8 @@ fn kill_and_convert(order: &str) {
     let mut armed =
         Process::start_with(directory.path(), &[(VARIABLE, order)], &SETTINGS).serving();
     let client = Client::new(&armed.url, "indexed");
-    assert!(client.explain(&search).contains("leaves are probed"));
+    let searches_tree = |client: &Client| client.explain(&search).contains("leaves are probed");
+    assert!(!searches_tree(&client), "{order}");
     check_answer(&client);
     let answer = client.operate(BUILD);
     assert!(answer.is_err(), "{order}: {answer:?}");
@@ -156,15 +157,13 @@ fn kill_and_convert(order: &str) {
     let mut restarted = Process::start_with(directory.path(), &[], &SETTINGS).serving();
     let client = Client::new(&restarted.url, "indexed");
     check_answer(&client);
-    // The old index has 300 rows, and the new one also those that were written later.
     let is_converted = (0..TICKS).any(|_| {
         let answer = client.operate(BUILD).expect("an answer");
         assert!(matches!(answer.status, 200 | 503), "{order}: {answer:?}");
         sleep(TICK);
-        !client.explain(&search).contains("vector index: 300 rows")
+        searches_tree(&client)
     });
-    assert!(is_converted, "{order}: the old index stays");
-    assert!(client.explain(&search).contains("leaves are probed"));
+    assert!(is_converted, "{order}: no tree is built");
     check_answer(&client);
     restarted.kill();
     nothing_else_is_left(directory.path(), 1);
