@@ -34,8 +34,8 @@ SAMPLE_SECONDS = min(10, SECONDS / 100)
 WINDOW_DELAY_SECONDS = 30
 
 
-def watch(load, servers, bucket, census, samples):
-    store_port = int(bucket.address.rsplit(":", 1)[1])
+def watch(load, servers, bucket, store, census, samples):
+    store_port = int(store.address.rsplit(":", 1)[1])
     while load.seconds() < SECONDS:
         second = load.seconds()
         for number, server in enumerate(servers, 1):
@@ -100,7 +100,7 @@ def test_soak_loses_nothing_and_nothing_grows_in_its_second_half(processes, buck
     try:
         with Days(store, N_DAYS, SECONDS), ThreadPoolExecutor(1) as pool, load:
             undeletes = pool.submit(undelete_late, client, store.clock, load)
-            watch(load, servers, bucket, census, samples)
+            watch(load, servers, bucket, store, census, samples)
         samples.add_latencies(load.query_latencies(), SECONDS + 1)
     finally:
         show(samples.table())
