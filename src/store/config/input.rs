@@ -98,8 +98,8 @@ impl Input<'_> {
 
     fn whole_number<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         let unit = self.key.unit;
-        let number = (self.parse().filter(|_| self.names_field))
-            .or_else(|| unit?.parse(self.assignment.value.as_str()?));
+        let bare_number: Option<u64> = if self.names_field { self.parse() } else { None };
+        let number = bare_number.or_else(|| unit?.parse(self.assignment.value.as_str()?));
         let value = number.and_then(|number| visitor.visit_u64::<Mismatch>(number).ok());
         value.ok_or_else(|| match unit {
             Some(unit) => expected(unit.describe(self.names_field)),

@@ -82,7 +82,8 @@ impl Calibration {
                 reader.read_u32()? as usize;
         }
         while !reader.0.is_empty() {
-            let (query_number, distance) = (reader.read_u32()?, f32::from_bits(reader.read_u32()?));
+            let query_number = reader.read_u32()?;
+            let distance = f32::from_bits(reader.read_u32()?);
             let assignment = Assignment::read(&mut reader)?;
             if !self.neighbours.offer(query_number, distance, assignment) {
                 return Err(corrupted(format!(
