@@ -166,6 +166,8 @@ pub(super) async fn from_segments(
                 let reader = reader.ok_or_else(|| {
                     Error::internal(format!("segment {segment_number} is not there"))
                 })?;
+                let bytes = reader.in_flight_bytes(rows.len(), attrs.len() + usize::from(with_id));
+                let _in_flight = source.context.in_flight.take(bytes).await;
                 let batches = read_rows(&reader, rows, attrs, with_id).await?;
                 Ok::<_, Error>((segment_number, batches))
             }

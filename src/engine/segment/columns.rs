@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow_array::{ArrayRef, RecordBatch};
 use futures::future::try_join_all;
 use futures::stream::{self, BoxStream, StreamExt};
+use tokio::sync::SemaphorePermit;
 
 use super::reader::{OpenSegment, SegmentReader};
 use crate::error::{Error, Result};
@@ -14,6 +15,7 @@ use crate::rows;
 use crate::runtime::Permit;
 use crate::store::cache::Purpose;
 use crate::types::AttrId;
+use crate::types::limits::FILE_BLOCK_BYTES;
 
 /// Approximate decompressed size of a window, which one decoder holds.
 const WINDOW_BYTES: u64 = 8 << 20;
@@ -191,16 +193,29 @@ impl SegmentReader {
         Ok(results.boxed())
     }
 
+    /// Estimates the bytes that [`Self::columns`] has in flight for scattered rows, each of whose values costs a whole block.
+    pub fn in_flight_bytes(&self, n_rows: usize, n_columns: usize) -> u64 {
+        let block_bytes = (n_rows * n_columns) as u64 * FILE_BLOCK_BYTES;
+        let window_bytes = WINDOW_CONCURRENCY as u64 * WINDOW_BYTES;
+        block_bytes
+            .min(window_bytes)
+            .min(self.segment().parquet.bytes)
+    }
+
     /// Reserves memory for one scan window. Callers account for result rows themselves. Merges have their own limits, as they
     /// hold one segment's windows while waiting for another's.
-    pub(super) async fn reserve_window(
+    pub(super) async fn reserve_window<'a>(
         &self,
         bytes: u64,
-        purpose: &Purpose,
-    ) -> Result<Option<Permit>> {
+        purpose: &'a Purpose,
+    ) -> Result<Option<(Option<SemaphorePermit<'a>>, Permit)>> {
         match purpose {
-            Purpose::Scan(_) if !self.is_in_background() => {
-                Ok(Some(self.cache().reserve_work(bytes).await?))
+            Purpose::Scan(scan) if !self.is_in_background() => {
+                let query_part = match scan.query() {
+                    Some(query) => query.take(bytes).await,
+                    None => None,
+                };
+                Ok(Some((query_part, self.cache().reserve_work(bytes).await?)))
             }
             Purpose::Scan(_) | Purpose::Rows => Ok(None),
         }

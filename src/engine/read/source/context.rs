@@ -8,7 +8,7 @@ use crate::query::plan::Plan;
 use crate::read::index_fallback::UnreadableIndexes;
 use crate::read::warmup::WarmupQueue;
 use crate::runtime::ComputePool;
-use crate::store::cache::BlockCache;
+use crate::store::cache::{BlockCache, QueryShare};
 use crate::types::lock::Mutex;
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
@@ -24,6 +24,8 @@ pub(in crate::read) struct ReadContext {
     pub(in crate::read) miss_rate: f64,
     /// Bytes that scans may bring into the cache.
     pub(in crate::read) scan_bytes: u64,
+    /// Bounds the bytes that its scans and its result have in flight.
+    pub(in crate::read) in_flight: QueryShare,
     /// Indexes that the read found unreadable, to be repaired after it.
     pub(in crate::read) unreadable: Arc<UnreadableIndexes>,
     /// Data to be loaded into memory after the read.
@@ -41,6 +43,7 @@ impl ReadContext {
             plan: None,
             miss_rate: DEFAULT_MISS_RATE,
             scan_bytes: shared.cache.scan_bytes(),
+            in_flight: shared.cache.query_share(),
             unreadable: Arc::default(),
             warmup: Arc::default(),
             work: None,

@@ -189,7 +189,9 @@ impl Source {
                 reader: reader.clone(),
                 live_mask: Arc::clone(live_mask),
                 deferred_ranges: None,
-                scan: Purpose::Scan(ScanShare::new(self.context.scan_bytes)),
+                scan: Purpose::Scan(
+                    ScanShare::new(self.context.scan_bytes).within(&self.context.in_flight),
+                ),
                 texts: self.texts.clone(),
                 context: Arc::clone(&self.context),
             })

@@ -79,6 +79,6 @@ pub(in crate::read) fn divide_cache_budget<'a>(
     for part in parts {
         let room_bytes = part.context.cache.room_bytes();
         let share = ScanShare::for_file(scan_bytes, file_bytes(part), total_bytes, room_bytes);
-        part.scan = Purpose::Scan(share);
+        part.scan = Purpose::Scan(share.within(&part.context.in_flight));
     }
 }

@@ -46,6 +46,7 @@ mod memory;
 mod partition;
 mod pieces;
 mod presence;
+mod query_share;
 mod rent;
 mod rule;
 mod share;
@@ -72,6 +73,7 @@ pub use disk::{ClearStamp, Disk, DiskRule, StoredPart};
 pub use folder::CacheFolder;
 pub use pieces::SummedPiece;
 pub use presence::MemoryRange;
+pub use query_share::QueryShare;
 pub use rule::ReadRule;
 pub use share::{Purpose, ScanShare};
 pub use whole::WholeFetch;
@@ -342,6 +344,11 @@ impl BlockCache {
     pub async fn reserve_result(&self, bytes: u64) -> Result<Permit> {
         self.reserve_work(bytes.min(self.0.work.total_bytes() / 2))
             .await
+    }
+
+    /// Creates the share of the working memory for a new query.
+    pub fn query_share(&self) -> QueryShare {
+        QueryShare::of(self.0.work.total_bytes())
     }
 
     /// The rule by which files are read.

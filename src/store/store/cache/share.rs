@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::Admission;
+use super::{Admission, QueryShare};
 
 /// The access pattern of a read, which decides admission.
 #[derive(Debug, Clone)]
@@ -34,10 +34,13 @@ impl Purpose {
 /// Hits count too, so a repeated scan keeps hitting the same prefix instead of evicting it with later blocks. Quotas
 /// are per file because concurrent scans sharing one would admit different parts each time.
 #[derive(Debug, Clone)]
-pub struct ScanShare(Arc<Share>);
+pub struct ScanShare {
+    quota: Arc<Quota>,
+    query: Option<QueryShare>,
+}
 
 #[derive(Debug)]
-struct Share {
+struct Quota {
     bytes: u64,
     used_bytes: AtomicU64,
     /// The admission of reads beyond the quota.
@@ -51,11 +54,24 @@ impl ScanShare {
     }
 
     fn with_excess(bytes: u64, excess: Admission) -> Self {
-        Self(Arc::new(Share {
+        let quota = Arc::new(Quota {
             bytes,
             excess,
             used_bytes: AtomicU64::new(0),
-        }))
+        });
+        Self { quota, query: None }
+    }
+
+    /// Makes the scan a part of a query, which may scan many files at once.
+    #[must_use]
+    pub fn within(self, query: &QueryShare) -> Self {
+        let query = Some(query.clone());
+        Self { query, ..self }
+    }
+
+    /// The share of the query to which the scan belongs.
+    pub fn query(&self) -> Option<&QueryShare> {
+        self.query.as_ref()
     }
 
     /// Returns a file's share of `bytes`, proportional to its size. Every file fits if `bytes` covers their total size.
@@ -73,11 +89,11 @@ impl ScanShare {
     }
 
     fn admit(&self, bytes: u64) -> Admission {
-        let used_before = self.0.used_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if used_before.saturating_add(bytes) <= self.0.bytes {
+        let used_before = self.quota.used_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if used_before.saturating_add(bytes) <= self.quota.bytes {
             Admission::Keep
         } else {
-            self.0.excess
+            self.quota.excess
         }
     }
 }
