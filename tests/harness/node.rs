@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use elacsym_engine::background::{Background, BackgroundOptions};
+use elacsym_engine::config::GcSettings;
 use elacsym_engine::engine::ModelLoading;
 use elacsym_engine::engine::{
-    Compaction, Engine, EngineOptions, GarbageCollection, World as EngineWorld, WriteLimits,
+    Compaction, Engine, EngineOptions, World as EngineWorld, WriteLimits,
 };
 use elacsym_engine::lsm::Rotation;
 use elacsym_engine::runtime::clock::sleep_ms;
@@ -144,7 +145,7 @@ pub struct NodeOptions {
     pub always_check_anchor: bool,
     pub flush: FlushOptions,
     pub compaction: Compaction,
-    pub gc: GarbageCollection,
+    pub gc: GcSettings,
     pub background: BackgroundOptions,
 }
 

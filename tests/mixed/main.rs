@@ -34,7 +34,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use elacsym_engine::background::BackgroundOptions;
-use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::config::GcSettings;
+use elacsym_engine::engine::Compaction;
 use elacsym_engine::runtime::clock::within_ms;
 use elacsym_engine::store::StoreKind;
 use harness::link::Faults;
@@ -187,11 +188,11 @@ fn options(world: &World) -> NodeOptions {
                 block_slots: random.between(4, 32) as u32,
             },
             compaction,
-            gc: GarbageCollection {
+            gc: GcSettings {
                 enabled: false,
                 claim_grace_ms: random.pick(&[100, HOUR_MS]),
                 undelete_grace_ms: DAY_MS,
-                ..GarbageCollection::default()
+                ..GcSettings::default()
             },
             background: BackgroundOptions {
                 find: false,

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use elacsym_engine::background::BackgroundOptions;
-use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::config::GcSettings;
+use elacsym_engine::engine::Compaction;
 use elacsym_engine::lsm::Policy;
 use elacsym_engine::query::request::Consistency;
 use elacsym_engine::runtime::clock::sleep_ms;
@@ -96,7 +97,7 @@ impl Plan {
                 },
                 ..Compaction::default()
             };
-            let gc = GarbageCollection {
+            let gc = GcSettings {
                 enabled: random.below(5) > 0,
                 interval_ms: [0, 5_000, 900_000][random.below(3) as usize],
                 claim_grace_ms: [1_000, 60_000, HOUR_MS][random.below(3) as usize],

@@ -57,8 +57,8 @@ pub use crate::lsm::{LoadJob, Segment, Snapshot};
 pub use crate::maintain::erasure::{ErasureProgress, ErasureStage, ErasureWork};
 pub use crate::maintain::{CompactionReport, FlushOutcome, GcReport};
 pub use crate::namespace::{
-    BackupOptions, Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey,
-    QuotaSource, RecentMerges, RemoteOptions, VectorIndexOptions, WarmProgress, World, WriteLimits,
+    BackupOptions, Compaction, DirtyNote, EngineOptions, IdempotencyKey, QuotaSource, RecentMerges,
+    RemoteOptions, VectorIndexOptions, WarmProgress, World, WriteLimits,
 };
 pub use crate::namespace::{Creation, CreationGuard, with_creation_guard};
 pub use crate::peers::{Peer, Transport};

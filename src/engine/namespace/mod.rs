@@ -68,8 +68,7 @@ pub use self::node::{QuotaSource, WarmProgress, World};
 pub(crate) use self::node::{admit_creation, inherit_creation_guard};
 pub(crate) use self::open::{TailAnchor, TailLoad, load_tail, open_log, open_log_at};
 pub use self::options::{
-    BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, VectorIndexOptions,
-    WriteLimits,
+    BackupOptions, Compaction, EngineOptions, RemoteOptions, VectorIndexOptions, WriteLimits,
 };
 pub(crate) use self::past::{not_retained, snapshot_in};
 pub(crate) use self::prefetch::{

@@ -4,7 +4,7 @@ mod from_settings;
 
 use std::sync::Arc;
 
-use crate::config::{EncryptionSettings, ModelSettings};
+use crate::config::{EncryptionSettings, GcSettings, ModelSettings};
 use crate::format::frame::NEWEST_LEVEL;
 use crate::format::retention::RetentionPeriod;
 use crate::lsm::erasure_rules::Deadline;
@@ -68,7 +68,7 @@ pub struct EngineOptions {
     /// Settings of vector indexes across segments.
     pub vector_index: VectorIndexOptions,
     /// Garbage collection settings.
-    pub gc: GarbageCollection,
+    pub gc: GcSettings,
     /// Number of open namespaces at which idle ones are closed.
     pub open_namespaces_max: usize,
     /// Memory for blocks and footers of segments, bytes.
@@ -243,9 +243,6 @@ impl Default for VectorIndexOptions {
         }
     }
 }
-
-/// Garbage collection settings.
-pub type GarbageCollection = crate::config::GcSettings;
 
 /// Limits on the stored data that one write may change. Only tests lower them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

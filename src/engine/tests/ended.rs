@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use super::tools::{count_of, flush, orphans, write};
 use super::*;
 use crate::catalog::name as names;
-use crate::engine::{GarbageCollection, ReapReport};
+use crate::config::GcSettings;
+use crate::engine::ReapReport;
 use crate::error::Code;
 use crate::format::path;
 use crate::format::record::NameRecord;
@@ -28,10 +29,10 @@ fn keeping(bucket: &Arc<dyn Bucket>, seed: u64, undelete_grace_ms: u64) -> Engin
 fn grace_of(undelete_grace_ms: u64) -> EngineOptions {
     EngineOptions {
         history_ms: 0,
-        gc: GarbageCollection {
+        gc: GcSettings {
             enabled: false,
             undelete_grace_ms,
-            ..GarbageCollection::default()
+            ..GcSettings::default()
         },
         ..EngineOptions::default()
     }

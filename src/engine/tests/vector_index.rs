@@ -16,7 +16,8 @@ use super::index_build::SETTLED_MS;
 use super::json::{ask, everything, schema, upsert_json};
 use super::tools::{copied, flush, view, write};
 use super::*;
-use crate::engine::{GarbageCollection, VectorIndexOptions};
+use crate::config::GcSettings;
+use crate::engine::VectorIndexOptions;
 use crate::lsm::{RowNumbers, State};
 use crate::query::request::QueryRequest;
 use crate::runtime::clock::sleep_ms;
@@ -34,9 +35,9 @@ fn manual() -> EngineOptions {
             enabled: false,
             ..Compaction::default()
         },
-        gc: GarbageCollection {
+        gc: GcSettings {
             enabled: false,
-            ..GarbageCollection::default()
+            ..GcSettings::default()
         },
         vector_index: VectorIndexOptions {
             min_rows: MIN_ROWS,

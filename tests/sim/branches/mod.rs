@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use elacsym_engine::background::BackgroundOptions;
-use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::config::GcSettings;
+use elacsym_engine::engine::Compaction;
 use elacsym_engine::store::StoreKind;
 use elacsym_engine::types::NamespaceName;
 use harness::link::Faults;
@@ -76,11 +77,11 @@ pub(crate) fn options(world: &World) -> NodeOptions {
                 enabled: false,
                 ..Compaction::default()
             },
-            gc: GarbageCollection {
+            gc: GcSettings {
                 enabled: false,
                 claim_grace_ms: grace_ms,
                 undelete_grace_ms: grace_ms,
-                ..GarbageCollection::default()
+                ..GcSettings::default()
             },
             background: BackgroundOptions {
                 find: false,

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use elacsym_engine::background::BackgroundOptions;
-use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::config::GcSettings;
+use elacsym_engine::engine::Compaction;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::runtime::tasks::Tasks;
 use elacsym_engine::store::StoreKind;
@@ -69,10 +70,10 @@ impl Plan {
                     enabled: false,
                     ..Compaction::default()
                 },
-                gc: GarbageCollection {
+                gc: GcSettings {
                     enabled: random.below(2) == 0,
                     undelete_grace_ms: [200, 1_500, 10_000, HOUR_MS][random.below(4) as usize],
-                    ..GarbageCollection::default()
+                    ..GcSettings::default()
                 },
                 // Clients trigger reaping; idle rounds would dominate the run time.
                 background: BackgroundOptions {

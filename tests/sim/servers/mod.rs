@@ -11,7 +11,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use elacsym_engine::background::BackgroundOptions;
-use elacsym_engine::engine::{Compaction, EngineOptions, GarbageCollection};
+use elacsym_engine::config::GcSettings;
+use elacsym_engine::engine::{Compaction, EngineOptions};
 use elacsym_engine::fleet::report::ReplicaStatus;
 use elacsym_engine::query::request::Consistency;
 use elacsym_engine::runtime::clock::sleep_ms;
@@ -101,7 +102,7 @@ impl Servers {
                 block_slots: 256,
             },
             compaction: Compaction::default(),
-            gc: GarbageCollection::default(),
+            gc: GcSettings::default(),
             background: BackgroundOptions::default(),
         };
         self.n_started += 1;

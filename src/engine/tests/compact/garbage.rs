@@ -1,7 +1,8 @@
 //! Garbage collection deletes exactly the unreferenced objects.
 
 use super::*;
-use crate::engine::{GarbageCollection, GcReport};
+use crate::config::GcSettings;
+use crate::engine::GcReport;
 use crate::error::Code;
 use crate::format::path;
 use crate::lsm::entry::ClaimKind;
@@ -35,10 +36,10 @@ fn keeping(
             policy: POLICY,
             ..Compaction::default()
         },
-        gc: GarbageCollection {
+        gc: GcSettings {
             enabled: false,
             claim_grace_ms,
-            ..GarbageCollection::default()
+            ..GcSettings::default()
         },
         ..EngineOptions::default()
     };
@@ -381,9 +382,9 @@ async fn gc_runs_automatically_after_a_compaction() {
     world.clock = Arc::new(ManualClock::new(Timestamp(0)));
     let options = EngineOptions {
         history_ms: 0,
-        gc: GarbageCollection {
+        gc: GcSettings {
             interval_ms: 0,
-            ..GarbageCollection::default()
+            ..GcSettings::default()
         },
         compaction: Compaction {
             enabled: false,
