@@ -6,6 +6,7 @@ use std::sync::Arc;
 use elacsym_engine::config::Settings;
 use elacsym_engine::engine::{Compaction, Engine, EngineOptions, World};
 use elacsym_engine::query::request::{Consistency, Include, Paging, Query, RankBy};
+use elacsym_engine::runtime::compute::n_cores;
 use elacsym_engine::runtime::memory::budgets;
 use elacsym_engine::runtime::{ComputePool, OsEntropy, SystemClock};
 use elacsym_engine::store::local::LocalBucket;
@@ -21,7 +22,7 @@ pub(crate) async fn opened(bucket: &Path) -> Engine {
         disk: None,
         clock,
         entropy: Arc::new(OsEntropy),
-        compute: Arc::new(ComputePool::new(0).expect("threads")),
+        compute: Arc::new(ComputePool::new(n_cores()).expect("threads")),
         metrics: Arc::new(Metrics::new().expect("metrics")),
     };
     let options = EngineOptions {

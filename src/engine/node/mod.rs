@@ -22,6 +22,7 @@ use crate::config::Settings;
 use crate::engine::{Engine, EngineOptions, ModelLoading, World};
 use crate::error::Result;
 use crate::runtime::clock::sleep_ms;
+use crate::runtime::compute::n_cores;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::{ComputePool, memory, memory_limit};
 use crate::store;
@@ -71,8 +72,13 @@ impl Node {
     }
 
     fn new(settings: &Settings, node_parts: &Parts, disk: Option<Arc<dyn Disk>>) -> Result<Self> {
-        let compute = ComputePool::new(settings.compute.threads)?
-            .with_background(settings.compute.background_threads)?
+        let n_threads = settings.compute.threads.unwrap_or_else(n_cores);
+        let n_background_threads = settings
+            .compute
+            .background_threads
+            .unwrap_or_else(|| (n_cores() / 2).max(1));
+        let compute = ComputePool::new(n_threads)?
+            .with_background(n_background_threads)?
             .with_spares()?;
         let compute = if settings.compute.fairness {
             compute.with_fairness()?

@@ -76,10 +76,12 @@ pub const AUTO: &str = "auto";
 #[derive(Debug, Clone, PartialEq, Eq, SmartDefault, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ComputeSettings {
-    /// Compute threads for requests. Default 0: one per core.
-    pub threads: usize,
-    /// Low-priority threads for flushes, and as many for merges and index builds. Default 0: half the cores.
-    pub background_threads: usize,
+    /// Compute threads for requests. Default none: one per core.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub threads: Option<usize>,
+    /// Low-priority threads for flushes, and as many for merges and index builds. Default none: half the cores.
+    #[serde(deserialize_with = "none_if_zero")]
+    pub background_threads: Option<usize>,
     /// Instruction set for distance kernels. Default `auto`: the fastest the CPU supports.
     #[default(AUTO.to_owned())]
     pub instructions: String,
@@ -159,9 +161,10 @@ pub struct RetentionSettings {
     /// Size of a namespace's log above which its history ends early, bytes. Default 0: no limit, since cursors and undo rely on
     /// the time.
     pub max_log_bytes: u64,
-    /// Time by which deleted and replaced values leave the bucket and the caches, milliseconds. Default 0: none, since it rewrites
+    /// Time by which deleted and replaced values leave the bucket and the caches, milliseconds. Default none, since it rewrites
     /// segments and vector indexes.
-    pub erasure_deadline_ms: u64,
+    #[serde(deserialize_with = "none_if_zero")]
+    pub erasure_deadline_ms: Option<u64>,
 }
 
 /// `[backup]`: the default destination and the schedule of backups.

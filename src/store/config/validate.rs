@@ -38,7 +38,9 @@ pub fn violations(settings: &Settings) -> Vec<String> {
         ("compute.threads", compute.threads),
         ("compute.background_threads", compute.background_threads),
     ] {
-        if threads > THREADS_MAX {
+        if let Some(threads) = threads
+            && threads > THREADS_MAX
+        {
             problems.push(format!(
                 "`{key}` is too large: expected 0 to {THREADS_MAX}, found {threads}"
             ));
@@ -85,10 +87,9 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
 
 /// The deadline must leave room for all that keeps deleted values on purpose.
 fn check_erasure(settings: &Settings, problems: &mut Vec<String>) {
-    let deadline_ms = settings.retention.erasure_deadline_ms;
-    if deadline_ms == 0 {
+    let Some(deadline_ms) = settings.retention.erasure_deadline_ms else {
         return;
-    }
+    };
     let seconds = |ms: u64| ms as f64 / 1_000.0;
     for (key, ms, factor) in [
         ("retention.history", settings.retention.history_ms, 6),

@@ -60,12 +60,8 @@ pub struct ComputePool {
 }
 
 impl ComputePool {
-    /// Starts one lane of `n_threads` threads; 0 means one per core. Errors: `Internal` if a thread cannot start.
+    /// Starts one lane of `n_threads` threads, which must not be 0. Errors: `Internal` if a thread cannot start.
     pub fn new(n_threads: usize) -> Result<Self> {
-        let n_threads = match n_threads {
-            0 => n_cores(),
-            n => n,
-        };
         Ok(Self {
             queries: Some(Lane::start("compute", n_threads, Priority::Normal)?),
             ..Self::inline()
@@ -73,12 +69,8 @@ impl ComputePool {
     }
 
     /// Adds the lanes of lower priority. Medium queries, long queries and writes each get as many threads as the first lane has. Flushes and
-    /// background jobs each get `n_threads`; 0 means half the cores, at least one. Errors: `Internal` if a thread cannot start.
+    /// background jobs each get `n_threads`, which must not be 0. Errors: `Internal` if a thread cannot start.
     pub fn with_background(mut self, n_threads: usize) -> Result<Self> {
-        let n_threads = match n_threads {
-            0 => (n_cores() / 2).max(1),
-            n => n,
-        };
         let priority = Priority::Nice(REQUEST_NICENESS);
         self.medium_queries = Some(Lane::start("medium", self.n_threads(), priority)?);
         self.long_queries = Some(Lane::start("long", self.n_threads(), priority)?);
@@ -262,7 +254,8 @@ impl fmt::Debug for ComputePool {
     }
 }
 
-pub(super) fn n_cores() -> usize {
+/// The number of cores that this process may use, at least one.
+pub fn n_cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 

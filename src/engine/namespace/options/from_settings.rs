@@ -28,10 +28,10 @@ impl EngineOptions {
             history_ms: settings.retention.history_ms,
             obeys_retention_record: true,
             max_log_bytes: settings.retention.max_log_bytes,
-            erasure_deadline: match settings.retention.erasure_deadline_ms {
-                0 => None,
-                total_ms => Some(Deadline { total_ms }),
-            },
+            erasure_deadline: settings
+                .retention
+                .erasure_deadline_ms
+                .map(|total_ms| Deadline { total_ms }),
             scales_to_zero: settings.server.scale_to_zero,
             encryption: settings.encryption.clone(),
             claim_patience_ms: settings.flush.claim_patience_ms,
