@@ -8,9 +8,11 @@ use clap::Args;
 use elacsym_api::import::format_of_path;
 use elacsym_documents::{Converter, DocumentReader};
 
-use super::text_files;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
+
+/// The value of `--format` for the files that are cut into chunks.
+pub(super) const TEXT_FORMAT: &str = "text";
 
 /// The files of an import, and the flags that apply to several kinds of them.
 #[derive(Debug, Clone, Args)]
@@ -173,7 +175,7 @@ fn parse_converter(rule: &str) -> Result<Converter, String> {
 impl ImportArgs {
     /// Whether an option shows that folders are meant for their documents.
     pub(super) fn expects_documents(&self) -> bool {
-        self.format.as_deref() == Some(text_files::FORMAT)
+        self.format.as_deref() == Some(TEXT_FORMAT)
             || self.prunes()
             || self.documents.no_ignore
             || !self.documents.include.is_empty()

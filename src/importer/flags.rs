@@ -4,9 +4,8 @@ use elacsym_api::import::Format;
 use elacsym_documents::Sheet;
 use serde_json::Value;
 
-use super::arguments::ImportArgs;
+use super::arguments::{ImportArgs, TEXT_FORMAT};
 use super::input::Input;
-use super::text_files;
 use crate::error::{Error, Result};
 
 /// Kinds of files, and their name in a message. `None` stands for those that are cut into chunks.
@@ -43,7 +42,7 @@ const WORDS: FileKinds = (
 pub(super) fn check_format(args: &ImportArgs) -> Result<()> {
     match args.format.as_deref() {
         Some(format)
-            if format != text_files::FORMAT
+            if format != TEXT_FORMAT
                 && !Sheet::is_format(format)
                 && Format::detect(Some(format), None).is_err() =>
         {

@@ -19,6 +19,7 @@ mod listing;
 mod load_options;
 mod location;
 mod mounts;
+mod notes;
 mod path_text;
 mod read_ahead;
 mod rules;

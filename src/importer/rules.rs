@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
 use super::arguments::ImportArgs;
-use super::walk::Oddity;
 use crate::error::{Error, Result};
 use elacsym_engine::format::path::STORE;
 
@@ -28,6 +27,24 @@ const GENERATED: [&str; 10] = [
 const GENERATED_MARKS: [&str; 3] = ["CACHEDIR.TAG", "pyvenv.cfg", STORE];
 /// The files of rules in a folder. Later ones win.
 const RULE_FILES: [&str; 3] = [".git/info/exclude", ".gitignore", ".ignore"];
+
+/// The reason to mention an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Oddity {
+    OutwardLink,
+    FollowedLink,
+    LinkAbove,
+    NoRegularFile,
+    Unreadable,
+    Hidden,
+    Ignored,
+    Generated,
+    Excluded,
+    NotIncluded,
+    UnknownFormat,
+    Table,
+    Binary,
+}
 
 /// The patterns of `--include` and `--exclude`.
 #[derive(Debug, Clone)]

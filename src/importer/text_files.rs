@@ -7,15 +7,13 @@ use std::path::{Path, PathBuf};
 use elacsym_api::import::format_of_path;
 use elacsym_documents::{DocumentKind, Sheet};
 
-use super::arguments::ImportArgs;
+use super::arguments::{ImportArgs, TEXT_FORMAT};
 use super::listing::{is_project_file, select};
 use super::path_text::{from_text, to_text};
-use super::rules::Patterns;
-use super::walk::{Oddity, OutwardLinks, Scope, Walk, enumerate};
+use super::rules::{Oddity, Patterns};
+use super::walk::{OutwardLinks, Scope, Walk, enumerate};
 use crate::error::{Error, Result};
 
-/// The value of `--format` for these files.
-pub(super) const FORMAT: &str = "text";
 /// The beginnings of the names of texts that come with a data set.
 const DESCRIPTIONS: [&str; 4] = ["readme", "license", "licence", "citation"];
 /// Bytes at the start of a file that show whether it is text.
@@ -87,7 +85,7 @@ impl TextFiles {
         if args
             .format
             .as_deref()
-            .is_some_and(|format| format != FORMAT)
+            .is_some_and(|format| format != TEXT_FORMAT)
         {
             return Ok((Self::default(), tables));
         }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use glob::{MatchOptions, Pattern};
 
 use super::location::unreadable_error;
-use super::rules::{Patterns, Rules};
+use super::rules::{Oddity, Patterns, Rules};
 use crate::error::Result;
 
 /// Entries that a note names.
@@ -40,24 +40,6 @@ pub(super) enum OutwardLinks {
     LeaveOut,
     FollowAndTell,
     Follow,
-}
-
-/// The reason to mention an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Oddity {
-    OutwardLink,
-    FollowedLink,
-    LinkAbove,
-    NoRegularFile,
-    Unreadable,
-    Hidden,
-    Ignored,
-    Generated,
-    Excluded,
-    NotIncluded,
-    UnknownFormat,
-    Table,
-    Binary,
 }
 
 /// The outcome of a walk.

@@ -24,6 +24,7 @@ const ACYCLIC_FOLDERS: &[&str] = &[
     "src/engine/read/",
     "src/engine/write/",
     "src/follower/",
+    "src/importer/",
     "src/server/http/",
     "src/store/config/",
     "src/store/store/",
