@@ -207,14 +207,13 @@ fn keys(command: &KeyCommand) -> Result<()> {
             });
             let trim_all =
                 |names: &[String]| -> Value { names.iter().map(|name| name.trim()).collect() };
+            let quotas = max_namespaces.map(|max| json!({"max_namespaces": max}));
             let mut body = json!({
                 "name": key.name, "role": role, "namespaces": trim_all(namespaces),
                 "filter": filter, "hidden_attributes": trim_all(hide), "ttl_seconds": ttl_seconds,
+                "quotas": quotas,
             });
-            // Older servers refuse the field, even if it is null.
-            if let Some(max) = max_namespaces {
-                body["quotas"] = json!({"max_namespaces": max});
-            }
+            // An older server would refuse the field.
             if *allow_unknown_attributes {
                 body["allow_unknown_attributes"] = json!(true);
             }

@@ -298,12 +298,7 @@ fn check_readable(listing: &Backups, advice: &str) -> Result<()> {
 
 impl Destination {
     fn body(&self) -> Value {
-        let mut body = json!({"target": self.target});
-        // An older server would refuse the field.
-        if self.include_erased {
-            body["include_erased"] = json!(true);
-        }
-        body
+        json!({"target": self.target, "include_erased": self.include_erased})
     }
 
     /// Refuses to replace a namespace without `--overwrite`.
