@@ -58,6 +58,10 @@ pub struct FollowArgs {
     /// event trigger cannot be created
     #[arg(long)]
     pub(crate) accept_risks: bool,
+    /// Copy the table again although columns were renamed since this copy, such as items-pg1, or since any copy with `all`. API keys and
+    /// tokens that hide only the old names can then read these columns
+    #[arg(long, value_name = "COPY,...", value_delimiter = ',')]
+    pub(crate) accept_renames: Vec<String>,
     /// Prefix for the names of replication slots and publications. Two deployments that follow the same table need different prefixes
     #[arg(long, value_name = "NAME", default_value = "elacsym")]
     pub(crate) slot_prefix: String,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::mapping::ColumnMap;
 use super::postgres::Table;
+use super::renames::ColumnNames;
 use crate::types::position::{Lsn, Position};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +114,8 @@ pub(super) struct Cursor {
     pub(super) shape: Shape,
     /// The hashes of the attributes as the follower has declared them, by which the next copy tells flags from options set by hand.
     pub(super) declarations: Option<String>,
+    /// `None` in the cursor of an older follower.
+    pub(super) column_names: Option<ColumnNames>,
     /// The documents are the rows at this position, apart from `part`.
     pub(super) lsn: Lsn,
     pub(super) part: Option<Part>,

@@ -22,6 +22,7 @@ mod options;
 mod plan;
 mod postgres;
 mod refusal;
+mod renames;
 mod replica;
 mod session;
 mod settings;

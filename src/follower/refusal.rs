@@ -45,7 +45,7 @@ pub(super) async fn clean_up(
 }
 
 /// Marks the newest copy as outdated. Returns whether `--stop` has ended the following instead.
-async fn mark_outdated(follower: &Follower<'_>) -> Result<bool> {
+pub(super) async fn mark_outdated(follower: &Follower<'_>) -> Result<bool> {
     let mut replicas = Replicas::find(follower.client, &follower.plan.name).await?;
     let Some(replica) = replicas.all.last_mut() else {
         return Ok(false);

@@ -7,6 +7,7 @@ use super::cursor::{Cursor, State};
 use super::follower::Follower;
 use super::guard::{giving_way, install_trigger};
 use super::postgres::{Database, Snapshot};
+use super::renames::{ColumnNames, NumberedName};
 use super::replica::{Replica, Replicas};
 use super::session::{Session, Source, discard_unserved, observe, observing_slot};
 use super::{options, refusal, settings};
@@ -18,14 +19,70 @@ use crate::types::Clock;
 const STANDBY_MS: u64 = 500;
 
 impl<'a> Source<'a> {
+    fn numbered_names(&self) -> Vec<NumberedName<'_>> {
+        let columns = self.mapping.columns.iter();
+        Vec::from_iter(columns.map(|column| (column.number, column.name.as_str())))
+    }
+
     fn new_cursor(&self) -> Cursor {
         Cursor {
             database: self.database.address.database.clone(),
             table: self.table.name.clone(),
             shape: self.shape(),
             declarations: Some(options::digests(&self.mapping.creation)),
+            column_names: Some(ColumnNames::new(self.table.id, &self.numbered_names())),
             ..Cursor::default()
         }
+    }
+
+    /// The names under which a new copy may store values that an old copy has under other names.
+    async fn possible_renames(&self, old: &Replica) -> Result<Vec<&str>> {
+        let cursor = old.cursor().unwrap_or_default();
+        if let Some(earlier) = &cursor.column_names
+            && let Some(names) = earlier.renamed(self.table.id, &self.numbered_names())
+        {
+            return Ok(names);
+        }
+        // The user has chosen another table for this name.
+        if !cursor.table.is_empty() && cursor.table != self.table.name {
+            return Ok(Vec::new());
+        }
+        // Without numbers to compare, any new attribute may be a renamed one.
+        let metadata = old.namespace.metadata().await?;
+        let attributes = self.mapping.attributes.iter();
+        let names = attributes.map(|attribute| attribute.name.as_str());
+        Ok(Vec::from_iter(
+            names.filter(|name| metadata["schema"][*name].is_null()),
+        ))
+    }
+
+    /// Refuses a new copy after a rename that the user has not accepted. Keys and tokens hide attributes by name, and no server knows
+    /// what a token or a later key hides. Errors: `InvalidRequest`; `Unavailable`.
+    async fn check_renames(&mut self, old: &Replica) -> Result<()> {
+        let follower = self.follower;
+        let old_name = old.name().as_str();
+        let accepted = &follower.args.accept_renames;
+        if accepted
+            .iter()
+            .any(|name| name == "all" || name == old_name)
+        {
+            return Ok(());
+        }
+        let names = self.possible_renames(old).await?.join("`, `");
+        if names.is_empty() {
+            return Ok(());
+        }
+        // Waiting keeps no log, since the next copy begins with a new slot.
+        self.database.drop_slot().await?;
+        let is_stopped = refusal::mark_outdated(follower).await?;
+        // The error then does not end the command, which may follow other tables.
+        if !is_stopped {
+            follower.note_start();
+        }
+        Err(Error::invalid(format!(
+            "the values of `{names}` may have other names in `{old_name}`, and API keys and tokens hide attributes by name: make those \
+             that hide an old name hide the new one too, and restart the follower with --accept-renames {old_name}"
+        )))
     }
 
     /// The reason why a copy cannot go on, if it cannot.
@@ -170,9 +227,12 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
         (Some(replica), Some(cursor)) => {
             follower.note_start();
             install_trigger(follower).await?;
+            let lacks_names = cursor.column_names.is_none();
+            let current = source.new_cursor();
             let cursor = Cursor {
-                shape: source.shape(),
-                declarations: Some(options::digests(&source.mapping.creation)),
+                shape: current.shape,
+                declarations: current.declarations,
+                column_names: current.column_names,
                 ..cursor
             };
             let mut session = Session {
@@ -180,12 +240,19 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
                 replica,
                 cursor,
             };
+            // A rename may come before the next change of a row.
+            if lacks_names {
+                session.replica.commit("", &session.cursor).await?;
+            }
             if session.cursor.state == State::Copying {
                 Box::pin(session.resume_copy()).await?;
             }
             session
         }
         _ => {
+            if let Some(newest) = replicas.all.last() {
+                Box::pin(source.check_renames(newest)).await?;
+            }
             if let Some(reason) = obstacle.filter(|_| !replicas.all.is_empty()) {
                 follower.say(format_args!("copying the table again, since {reason}"));
             }

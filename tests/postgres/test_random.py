@@ -174,7 +174,8 @@ def test_namespace_equals_the_table_after_random_transactions_migrations_and_kil
             writer.start()
         for _ in range(8):
             while len(followers) < 2:
-                followers.append(rig.follow(f"--commit-size={draws.choice(['100KiB', '1MiB'])}", until=""))
+                size = draws.choice(["100KiB", "1MiB"])
+                followers.append(rig.follow(f"--commit-size={size}", "--accept-renames=all", until=""))
             time.sleep(draws.random() * 3)
             fault = draws.choice([None, None, rig.restart_server, lambda: rig.postgres.restart("immediate")])
             if fault:

@@ -95,7 +95,7 @@ def test_embedding_outlasts_a_new_copy_and_its_loss_is_told(rig):
 
 def test_renamed_column_is_not_copied_while_a_key_hides_only_its_old_name(rig):
     rig.sql("create table items (id int primary key, salary int); insert into items values (1, 5)")
-    follower = rig.follow(f"--api-key={rig.require_key('admin')}")
+    follower = rig.follow(f"--api-key={rig.require_key('admin')}", "--accept-renames=all")
     assert rig.documents() == {1: {"salary": 5}}
     reader = rig.server.with_new_key("staff", namespaces="items-*", hidden_attributes=["salary"])
     everything = {"rank_by": ["id", "asc"], "limit": 9, "include_attributes": True}

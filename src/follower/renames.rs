@@ -1,0 +1,96 @@
+//! The names that a copy's columns had, by which a later copy tells a renamed column from a new one. Pure.
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Stands for a column that is dropped or not followed. It is as long as a digest, and is no base64.
+const ABSENT: &str = "----";
+
+/// The number of a column in `pg_attribute`, which a rename keeps, and its name.
+pub(super) type NumberedName<'a> = (i16, &'a str);
+
+/// The names of the followed columns of a table.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct ColumnNames {
+    /// The id of the table. The numbers say nothing about the columns of another table.
+    table: u32,
+    /// A digest for each column number from 1. The names of a wide table would not fit into a cursor.
+    digests: String,
+}
+
+fn digest(name: &str) -> String {
+    base64_simd::STANDARD.encode_to_string(&xxh3_64(name.as_bytes()).to_le_bytes()[..3])
+}
+
+impl ColumnNames {
+    pub(super) fn new(table: u32, columns: &[NumberedName<'_>]) -> Self {
+        let last_number = columns.iter().map(|column| column.0).max().unwrap_or(0);
+        let digests = (1..=last_number).map(|number| {
+            let column = columns.iter().find(|column| column.0 == number);
+            column.map_or_else(|| ABSENT.to_owned(), |column| digest(column.1))
+        });
+        Self {
+            table,
+            digests: digests.collect(),
+        }
+    }
+
+    fn digest_of(&self, number: i16) -> Option<&str> {
+        let start = usize::try_from(number).ok()?.checked_sub(1)? * ABSENT.len();
+        let stored = self.digests.get(start..start + ABSENT.len())?;
+        (stored != ABSENT).then_some(stored)
+    }
+
+    /// The present names of the columns that had other names; `None` for another table.
+    pub(super) fn renamed<'a>(
+        &self,
+        table: u32,
+        columns: &[NumberedName<'a>],
+    ) -> Option<Vec<&'a str>> {
+        let renamed = columns.iter().filter(|(number, name)| {
+            self.digest_of(*number)
+                .is_some_and(|stored| stored != digest(name))
+        });
+        (table == self.table).then(|| renamed.map(|column| column.1).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::limits::POSITION_CURSOR_BYTES_MAX;
+
+    const TABLE: u32 = 7;
+    const COLUMNS: [NumberedName<'static>; 3] = [(2, "id"), (1, "floor"), (4, "salary")];
+
+    fn renamed(columns: &[NumberedName<'static>]) -> Vec<&'static str> {
+        let earlier = ColumnNames::new(TABLE, &COLUMNS);
+        earlier.renamed(TABLE, columns).unwrap()
+    }
+
+    #[test]
+    fn rename_is_found_although_another_column_takes_the_name() {
+        assert_eq!(renamed(&[(2, "id"), (4, "pay"), (5, "salary")]), ["pay"]);
+        assert_eq!(renamed(&[(1, "salary"), (4, "floor")]), ["salary", "floor"]);
+    }
+
+    #[test]
+    fn added_dropped_and_newly_followed_columns_are_no_renames() {
+        assert!(renamed(&COLUMNS).is_empty());
+        assert!(renamed(&[(2, "id"), (3, "team"), (5, "salary")]).is_empty());
+    }
+
+    #[test]
+    fn numbers_of_another_table_are_not_compared() {
+        let earlier = ColumnNames::new(TABLE, &COLUMNS);
+        assert_eq!(earlier.renamed(TABLE + 1, &COLUMNS), None);
+    }
+
+    #[test]
+    fn widest_table_takes_less_than_half_of_a_cursor() {
+        let name = "x".repeat(63);
+        let columns = Vec::from_iter((1..=1_600).map(|number| (number, name.as_str())));
+        let text = serde_json::to_string(&ColumnNames::new(TABLE, &columns)).unwrap();
+        assert!(text.len() < POSITION_CURSOR_BYTES_MAX / 2);
+    }
+}
