@@ -1,5 +1,7 @@
 //! The messages of the stream as changes to one table, and how far they have come. Pure.
 
+use std::collections::BTreeMap;
+
 use super::changes::Change;
 use super::mapping::ColumnMap;
 use super::postgres::{Cell, Column, Message, Relation, Table};
@@ -43,6 +45,13 @@ fn logs_key(mapping: &ColumnMap, relation: &Relation<'_>) -> bool {
     mapping.key_columns().iter().all(|column| {
         place_of(mapping, relation, column).is_some_and(|place| relation.columns[place].is_identity)
     })
+}
+
+/// Whether the columns are sent in the order of their numbers. The catalog does not show names that were swapped for a while.
+fn keeps_order(mapping: &ColumnMap, places: &[usize]) -> bool {
+    let numbers = mapping.columns.iter().map(|column| column.number);
+    let places_by_number = BTreeMap::from_iter(numbers.zip(places));
+    places_by_number.values().is_sorted()
 }
 
 impl Decoder {
@@ -114,9 +123,12 @@ impl Decoder {
             .columns
             .iter()
             .map(|column| place_of(mapping, relation, column));
-        let Some(places) = places.collect() else {
+        let Some(places) = places.collect::<Option<Vec<usize>>>() else {
             return Event::OtherColumns;
         };
+        if !keeps_order(mapping, &places) {
+            return Event::OtherColumns;
+        }
         self.places = places;
         Event::Nothing
     }

@@ -219,7 +219,10 @@ impl Session<'_> {
         let outcome = async {
             self.complete_from_documents(&mut batch).await?;
             let lookup = self.complete_from_table(&mut batch);
-            giving_way(follower, &backend, "the next commit", lookup).await?;
+            // The lookup names its columns, which may have been renamed since the last check.
+            if giving_way(follower, &backend, "the next commit", lookup).await? {
+                self.check_shape().await?;
+            }
             self.write(&mut batch).await
         };
         if let Err(error) = Box::pin(outcome).await {
@@ -381,8 +384,9 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Reads the unchanged fields of rows that have no document. The table may be ahead, but its later changes then follow.
-    async fn complete_from_table(&mut self, batch: &mut Batch) -> Result<()> {
+    /// Reads the unchanged fields of rows that have no document. The table may be ahead, but its later changes then follow. Returns
+    /// whether there were such rows.
+    async fn complete_from_table(&mut self, batch: &mut Batch) -> Result<bool> {
         let lacking =
             body::versions(batch, true).filter(|(_, version)| version.stored_id.is_none());
         let keys: Vec<Key> = lacking.map(|(key, _)| key.clone()).collect();
@@ -414,7 +418,7 @@ impl Session<'_> {
                 }
             }
         }
-        Ok(())
+        Ok(!keys.is_empty())
     }
 
     fn check_memory(&self, n_bytes: usize) -> Result<()> {

@@ -89,3 +89,10 @@ def test_cursor_of_an_older_follower_gains_the_names_without_a_new_copy(rig):
     assert rig.cursor()["column_names"]
     rig.sql(SWAP)
     assert_waits(rig, follower)
+
+
+def test_row_that_changes_while_names_are_swapped_keeps_its_attributes(rig):
+    rig.sql(TABLE)
+    rig.follow()
+    rig.sql(f"{SWAP}; insert into items values (2, 3, 6); {SWAP}")
+    assert rig.documents() == {1: {"level": 2, "salary": 5}, 2: {"level": 3, "salary": 6}}
