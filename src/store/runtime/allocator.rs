@@ -8,11 +8,14 @@ pub use counting::CountingAllocator;
 
 static RELEASES_PAGES: AtomicBool = AtomicBool::new(false);
 
-/// Chooses whether the pages of each large block go back to the system when the block is freed, at the cost of page faults.
+/// Runs `evict`, during which the pages of each large block go back to the system when the block is freed.
 ///
 /// mimalloc keeps eight blocks of the cache together, and returns none until all are free. So evictions alone free little memory.
-pub(super) fn set_release_of_pages(is_on: bool) {
-    RELEASES_PAGES.store(is_on, Ordering::Relaxed);
+/// Doing this for longer would make every buffer of every read fault its pages in anew, which takes most of the CPU.
+pub(super) fn releasing_pages(evict: impl FnOnce()) {
+    RELEASES_PAGES.store(true, Ordering::Relaxed);
+    evict();
+    RELEASES_PAGES.store(false, Ordering::Relaxed);
 }
 
 #[cfg(feature = "mimalloc")]

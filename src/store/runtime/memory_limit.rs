@@ -329,7 +329,6 @@ impl MemoryLimit {
         while let Some(cache) = cache.upgrade() {
             let mut usage = self.measure(&*cache);
             let now_ms = self.clock.monotonic_ms();
-            allocator::set_release_of_pages(usage.is_near_limit());
             let may_purge = now_ms >= purged_ms + PURGE_PAUSE_MS || usage.is_short();
             if usage.excess_bytes() > 0 && may_purge {
                 // Freed memory is cheaper to give up than the cache.
@@ -340,7 +339,7 @@ impl MemoryLimit {
             let new_ceiling_bytes =
                 usage.cache_ceiling(ceiling_bytes, now_ms >= changed_ms + GROWTH_PAUSE_MS);
             if new_ceiling_bytes != ceiling_bytes {
-                cache.set_ceiling(new_ceiling_bytes);
+                allocator::releasing_pages(|| cache.set_ceiling(new_ceiling_bytes));
                 ceiling_bytes = new_ceiling_bytes;
                 changed_ms = now_ms;
                 allocator::purge();

@@ -92,11 +92,6 @@ impl Usage {
         self.expected_bytes() <= self.sixteenths(WAIT_SIXTEENTHS) + evictable_bytes
     }
 
-    /// Whether the cache may soon have to shrink, so that freed memory must return to the system.
-    pub(super) fn is_near_limit(self) -> bool {
-        self.spare_bytes() < self.sixteenths(1)
-    }
-
     /// Whether large computations must end.
     pub(super) fn is_short(self) -> bool {
         self.resident_bytes > self.sixteenths(SHORTAGE_SIXTEENTHS)
