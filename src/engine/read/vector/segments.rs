@@ -20,6 +20,7 @@ use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{CandidateRow, Part};
 use crate::read::warmup::WarmupJob;
+use crate::runtime::Permit;
 use crate::segment::{ClusterCodes, ResidentCodes};
 use crate::store::StoreKind;
 use crate::telemetry::Span;
@@ -393,9 +394,11 @@ async fn probe_clusters(
     let probes: Vec<ClusterProbe> = probes.copied().collect();
     let is_absent = |probe: &&ClusterProbe| !indexed[probe.index as usize].codes.is_whole();
     let absent_probes: Vec<ClusterProbe> = probes.iter().filter(is_absent).copied().collect();
-    let fetched_codes = match absent_probes.is_empty() {
-        true => Vec::new(),
-        false => fetch(indexed, &absent_probes).await?,
+    let (fetched_codes, _memory) = if absent_probes.is_empty() {
+        (Vec::new(), None)
+    } else {
+        let memory = reserve_codes(indexed, &absent_probes).await?;
+        (fetch(indexed, &absent_probes).await?, Some(memory))
     };
     let segments = Arc::clone(indexed);
     let scan_sizes = probes.iter().map(|probe| {
@@ -431,6 +434,22 @@ async fn probe_clusters(
         true => compute.run_sized(0, scan_clusters).await,
         false => compute.run(scan_clusters).await,
     }
+}
+
+/// Reserves memory for the codes of clusters, which exist twice while they are cut from their blocks.
+async fn reserve_codes(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Result<Permit> {
+    let sizes = probes.iter().map(|probe| {
+        let clusters = &indexed[probe.index as usize].clusters;
+        let cluster = probe.cluster as usize;
+        length(&clusters.scan_codes(cluster)) + length(&clusters.row_codes(cluster))
+    });
+    let n_bytes: u64 = sizes.sum();
+    indexed[0]
+        .part
+        .context
+        .cache
+        .reserve_work(2 * n_bytes)
+        .await
 }
 
 /// Fetches the codes of clusters, in their order.
