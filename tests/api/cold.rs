@@ -375,3 +375,46 @@ async fn query_results_survive_a_corrupt_truncated_or_deleted_disk_cache() {
         disk.written().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+#[allow(clippy::disallowed_methods, reason = "the clock that is paused")]
+async fn query_with_little_working_memory_reads_its_segments_in_turn_and_finds_the_same_rows() {
+    const N_SEGMENTS: u64 = 6;
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let server = |seed, query_bytes| {
+        let mut options = EngineOptions {
+            query_bytes,
+            request_price_bytes: 64 << 10,
+            ..EngineOptions::default()
+        };
+        options.compaction.enabled = false;
+        app_over(engine_of(&bucket, seed, WAVE_MS, None, options), &[])
+    };
+    let writer = server(1, 1 << 30);
+    for segment in 0..N_SEGMENTS {
+        let row = |number| json!({"id": number * N_SEGMENTS + segment, "vector": vector(number + segment)});
+        let rows = Vec::from_iter((0..1_000).map(row));
+        let body = json!({"upsert_rows": rows, "distance_metric": "euclidean_squared"});
+        ask(&writer, "POST", "/v2/namespaces/t", body).await;
+        ask(&writer, "POST", "/v1/namespaces/t/flush", json!({})).await;
+    }
+    let exact =
+        json!({"rank_by": ["vector", "kNN", vector(7)], "filters": ["id", "Gte", 0], "limit": 10});
+    let export = json!({"rank_by": ["id", "asc"], "limit": 600, "include_attributes": true});
+    for (seed, body) in [(2, exact), (4, export)] {
+        let run = async |app: Router| {
+            let began = tokio::time::Instant::now();
+            let answer = ask(&app, "POST", "/v2/namespaces/t/query", body.clone()).await;
+            let n_waves = began.elapsed().as_millis() as u64 / WAVE_MS;
+            (answer["rows"].clone(), n_waves)
+        };
+        let (rows, n_waves) = run(server(seed, 1 << 30)).await;
+        // The whole budget would hold all segments, and an eighth of it holds one.
+        let (rows_in_turn, n_waves_in_turn) = run(server(seed + 1, 6 << 20)).await;
+        assert_eq!(rows, rows_in_turn);
+        assert!(
+            n_waves_in_turn >= n_waves + N_SEGMENTS - 1,
+            "{n_waves_in_turn} waves against {n_waves}"
+        );
+    }
+}
