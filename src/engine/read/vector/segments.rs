@@ -448,7 +448,7 @@ async fn reserve_codes(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Re
         .part
         .context
         .cache
-        .reserve_work(2 * n_bytes)
+        .reserve_step(2 * n_bytes)
         .await
 }
 

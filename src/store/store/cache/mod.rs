@@ -340,6 +340,13 @@ impl BlockCache {
         self.0.work.reserve_clamped(bytes).await
     }
 
+    /// Like [`Self::reserve_work`], for a step of an ordinary search. Does not wait for room under the limit of the process: waiting
+    /// searches would fill the places of all queries.
+    pub async fn reserve_step(&self, bytes: u64) -> Result<Permit> {
+        let budget = self.0.work.clone().for_admitted_work();
+        budget.reserve_clamped(bytes).await
+    }
+
     /// Like [`Self::reserve_work`], for a result. Leaves half of the budget to the scans of other queries.
     pub async fn reserve_result(&self, bytes: u64) -> Result<Permit> {
         self.reserve_work(bytes.min(self.0.work.total_bytes() / 2))
