@@ -94,7 +94,7 @@ impl JobClaim {
             && bytes >= LARGE_BYTES_MIN
         {
             let deadline_ms = limit.clock.monotonic_ms() + JOB_WAIT_MS;
-            while !limit.usage().has_room() && limit.clock.monotonic_ms() < deadline_ms {
+            while !limit.usage().admits_job(bytes) && limit.clock.monotonic_ms() < deadline_ms {
                 sleep_ms(RETRY_MS).await;
             }
         }

@@ -182,10 +182,9 @@ async fn build_output(
         logical_bytes.max(schema.row_width()) * rows.len() as u64
     };
     let row_bytes: u64 = inputs.iter().zip(&taken_rows).map(taken_bytes).sum();
-    let seal_memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * row_bytes);
-    let row_memory = tokio::select! {
+    let output_memory = tokio::select! {
         biased;
-        claim = JobClaim::wait_for(row_bytes) => claim,
+        claim = JobClaim::wait_for((1 + SEAL_MEMORY_FACTOR) * row_bytes) => claim,
         () = namespace.shared.shutdown.triggered() => {
             return Err(discarded_error(namespace, "the server is shutting down"));
         }
@@ -199,7 +198,8 @@ async fn build_output(
         batches.extend(input_batches.map_err(|error| with_segment_context(error, &input.segment))?);
     }
     // The rows are resident now.
-    drop(row_memory);
+    let seal_memory = JobClaim::at_once(SEAL_MEMORY_FACTOR * row_bytes);
+    drop(output_memory);
     let rows = output_plan.rows();
     let shared = clusters_to_share(namespace, view, rows).await;
     let seal = move || {

@@ -92,6 +92,11 @@ impl Usage {
         self.expected_bytes() <= self.sixteenths(WAIT_SIXTEENTHS) + evictable_bytes
     }
 
+    /// Whether a job that takes `bytes` may start. Under steady load the claims never fit, so it suffices that the memory is really free.
+    pub(super) fn admits_job(self, bytes: u64) -> bool {
+        self.has_room() || self.resident_bytes + bytes <= self.sixteenths(SHORTAGE_SIXTEENTHS)
+    }
+
     /// Whether large computations must end.
     pub(super) fn is_short(self) -> bool {
         self.resident_bytes > self.sixteenths(SHORTAGE_SIXTEENTHS)
@@ -180,6 +185,15 @@ mod tests {
             let peak_mib = admitted.max().expect("an idle server has room") + 128 + 50 + job_mib;
             assert!((832..=896).contains(&peak_mib), "{job_mib}: {peak_mib}");
         }
+    }
+
+    #[test]
+    fn job_starts_beside_claims_that_do_not_fit_if_its_own_memory_is_free() {
+        let beside_claims = |work_mib| usage(work_mib, 128, 256);
+        assert!(!beside_claims(704).has_room());
+        assert!(beside_claims(704).admits_job(128 * MIB));
+        assert!(!beside_claims(705).admits_job(128 * MIB));
+        assert!(usage(100, 128, 0).admits_job(2_048 * MIB));
     }
 
     #[test]
