@@ -12,8 +12,12 @@ use crate::namespace::Namespace;
 use crate::runtime::Wait;
 use crate::runtime::clock::sleep_ms;
 
-/// Longest delay of one write, milliseconds.
-const WRITE_DELAY_MS_MAX: u64 = 500;
+/// The delay of a write halfway to the limit of its tail, and the longest delay for other reasons, milliseconds.
+const WRITE_DELAY_MS: u64 = 500;
+/// The delay close to that limit, and the pause that a refusal asks for, milliseconds.
+const TAIL_DELAY_MS_MAX: u64 = 5_000;
+/// The time between two looks of a delayed write at its tail, milliseconds.
+const RECHECK_MS: u64 = 100;
 /// Age of a view at which a node that may have been frozen reads the log before it writes, milliseconds.
 const STALENESS_MS_MAX: u64 = 60_000;
 /// The lowest segment limit of any merge policy. Below it, the policy need not be consulted.
@@ -27,6 +31,7 @@ enum Pressure {
     Refuse,
 }
 
+/// The delay grows without proportion, so that writers of any speed settle at the pace of the flushes before they are refused.
 fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
     if tail_bytes >= max_bytes {
         return Pressure::Refuse;
@@ -35,9 +40,10 @@ fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
         return Pressure::None;
     }
     let excess_bytes = tail_bytes - slow_bytes;
-    let delay_ms = (u128::from(WRITE_DELAY_MS_MAX) * u128::from(excess_bytes)
-        / u128::from(max_bytes - slow_bytes)) as u64;
-    Pressure::Delay { ms: delay_ms }
+    let delay_ms =
+        u128::from(WRITE_DELAY_MS) * u128::from(excess_bytes) / u128::from(max_bytes - tail_bytes);
+    let ms = delay_ms.min(TAIL_DELAY_MS_MAX.into()) as u64;
+    Pressure::Delay { ms }
 }
 
 /// The write delay for `n_small` small segments. Never rejects: merges may be blocked by a corrupt segment, which no flush
@@ -45,7 +51,7 @@ fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
 fn backlog_delay_ms(n_small: usize, max_segments: usize) -> u64 {
     let slow_segments = max_segments.max(1).saturating_mul(2);
     let excess_segments = n_small.saturating_sub(slow_segments).min(slow_segments) as u64;
-    WRITE_DELAY_MS_MAX * excess_segments / slow_segments as u64
+    WRITE_DELAY_MS * excess_segments / slow_segments as u64
 }
 
 /// The write delay due to the merge backlog, milliseconds.
@@ -61,7 +67,7 @@ fn compaction_delay_ms(namespace: &Namespace) -> u64 {
     backlog_delay_ms(pick::n_small(&view.state, &policy), policy.max_segments)
 }
 
-/// Delays or rejects a write, and requests a flush. Errors: `QuotaExceeded` at the limit.
+/// Delays or rejects a write, and requests a flush. The end of a flush ends the delay. Errors: `QuotaExceeded` at the limit.
 ///
 /// Commits request flushes too, but there are no commits while every write is rejected, e.g. after a restart.
 pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()> {
@@ -69,31 +75,39 @@ pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()>
     if !namespace.shared.works_in_background() {
         catch_up_and_flush(namespace).await?;
     }
-    let tail_bytes = namespace.view().tail.memory_bytes;
-    let pressure = pressure(tail_bytes, options.tail_slow_bytes, options.tail_max_bytes);
-    if pressure != Pressure::None {
-        maintain::flush_soon(namespace);
+    let backlog_ms = compaction_delay_ms(namespace);
+    let mut waited_ms = 0;
+    loop {
+        let tail_bytes = namespace.view().tail.memory_bytes;
+        let pressure = pressure(tail_bytes, options.tail_slow_bytes, options.tail_max_bytes);
+        if pressure != Pressure::None && waited_ms == 0 {
+            maintain::flush_soon(namespace);
+        }
+        let tail_ms = match pressure {
+            Pressure::None => 0,
+            Pressure::Delay { ms } => ms,
+            // Other writes have filled the tail while this one waited, and the flush may yet end in time.
+            Pressure::Refuse if (1..TAIL_DELAY_MS_MAX).contains(&waited_ms) => TAIL_DELAY_MS_MAX,
+            Pressure::Refuse => return Err(tail_full(namespace, tail_bytes)),
+        };
+        let remaining_ms = tail_ms.max(backlog_ms).saturating_sub(waited_ms);
+        if remaining_ms == 0 {
+            return Ok(());
+        }
+        let pause_ms = remaining_ms.min(RECHECK_MS);
+        sleep_ms_if_any(pause_ms).await;
+        waited_ms += pause_ms;
     }
-    match pressure {
-        Pressure::None => {
-            sleep_ms_if_any(compaction_delay_ms(namespace)).await;
-            Ok(())
-        }
-        Pressure::Delay { ms: delay_ms } => {
-            sleep_ms_if_any(delay_ms.max(compaction_delay_ms(namespace))).await;
-            Ok(())
-        }
-        Pressure::Refuse => Err(Error::new(
-            ErrorKind::QuotaExceeded,
-            Code::TailFull,
-            format!(
-                "namespace `{}` holds {tail_bytes} bytes of unindexed rows, expected less than {}",
-                namespace.name, options.tail_max_bytes
-            ),
-        )
+}
+
+fn tail_full(namespace: &Namespace, tail_bytes: u64) -> Error {
+    let message = format!(
+        "namespace `{}` holds {tail_bytes} bytes of unindexed rows, expected less than {}",
+        namespace.name, namespace.shared.options.tail_max_bytes
+    );
+    Error::new(ErrorKind::QuotaExceeded, Code::TailFull, message)
         .with_fact(Fact::TailBytes(tail_bytes))
-        .with_retry_after_ms(5_000)),
-    }
+        .with_retry_after_ms(TAIL_DELAY_MS_MAX)
 }
 
 /// While all tails together are over their budget, flushes the largest and delays every write, up to a quarter above the budget. Never
@@ -112,8 +126,8 @@ pub(super) async fn limit_all_tails(catalog: &Catalog) {
     }
     let delay_ms = match pressure(total_bytes, budget_bytes, budget_bytes + budget_bytes / 4) {
         Pressure::None => 0,
-        Pressure::Delay { ms } => ms,
-        Pressure::Refuse => WRITE_DELAY_MS_MAX,
+        Pressure::Delay { ms } => ms.min(WRITE_DELAY_MS),
+        Pressure::Refuse => WRITE_DELAY_MS,
     };
     sleep_ms_if_any(delay_ms).await;
 }
@@ -170,8 +184,10 @@ mod tests {
             (0, Pressure::None),
             (99, Pressure::None),
             (100, Pressure::Delay { ms: 0 }),
-            (150, Pressure::Delay { ms: 250 }),
-            (199, Pressure::Delay { ms: 495 }),
+            (120, Pressure::Delay { ms: 125 }),
+            (150, Pressure::Delay { ms: 500 }),
+            (180, Pressure::Delay { ms: 2_000 }),
+            (199, Pressure::Delay { ms: 5_000 }),
             (200, Pressure::Refuse),
             (u64::MAX, Pressure::Refuse),
         ];
