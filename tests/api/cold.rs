@@ -409,8 +409,8 @@ async fn query_with_little_working_memory_reads_its_segments_in_turn_and_finds_t
             (answer["rows"].clone(), n_waves)
         };
         let (rows, n_waves) = run(server(seed, 1 << 30)).await;
-        // The whole budget would hold all segments, and an eighth of it holds one.
-        let (rows_in_turn, n_waves_in_turn) = run(server(seed + 1, 6 << 20)).await;
+        // The whole budget would hold all segments, and one query's share of it holds one.
+        let (rows_in_turn, n_waves_in_turn) = run(server(seed + 1, 24 << 20)).await;
         assert_eq!(rows, rows_in_turn);
         assert!(
             n_waves_in_turn >= n_waves + N_SEGMENTS - 1,

@@ -19,10 +19,11 @@ const FREE_JOBS_DIVISOR: u64 = 16;
 const JOBS_MAX_SIXTEENTHS: u64 = 7;
 /// Work of up to this fraction of the limit is small, such as an ordinary write or a step of a query.
 const SMALL_WORK_DIVISOR: u64 = 32;
-/// The sixteenths that small work may hold without room, and the resident memory up to which it may. Claims are generous and partly
-/// resident, and an index build keeps its own for minutes, during which the server must stay useful.
+/// The sixteenths that small work may hold without room. Claims are generous and partly resident, and an index build keeps its own
+/// for minutes, during which the server must stay useful.
 const RESERVE_SIXTEENTHS: u64 = 2;
-const RESERVE_RESIDENT_SIXTEENTHS: u64 = 14;
+/// The resident memory up to which small work and jobs may start although the claims leave no room, in sixteenths.
+const UNCLAIMED_SIXTEENTHS: u64 = 14;
 /// A reservation counts as no more than this fraction of the limit, since many are generous estimates.
 const CLAIM_MAX_DIVISOR: u64 = 4;
 /// The growth of a process that the pauses between two looks allow for.
@@ -65,7 +66,11 @@ impl Usage {
     pub(super) fn fits_reserve(self, bytes: u64, total_bytes: u64, used_bytes: u64) -> bool {
         total_bytes <= self.limit_bytes / SMALL_WORK_DIVISOR
             && bytes + used_bytes <= self.sixteenths(RESERVE_SIXTEENTHS)
-            && bytes + self.resident_bytes <= self.sixteenths(RESERVE_RESIDENT_SIXTEENTHS)
+            && self.is_really_free(bytes)
+    }
+
+    fn is_really_free(self, bytes: u64) -> bool {
+        self.resident_bytes + bytes <= self.sixteenths(UNCLAIMED_SIXTEENTHS)
     }
 
     fn cache_min_bytes(self) -> u64 {
@@ -94,7 +99,7 @@ impl Usage {
 
     /// Whether a job that takes `bytes` may start. Under steady load the claims never fit, so it suffices that the memory is really free.
     pub(super) fn admits_job(self, bytes: u64) -> bool {
-        self.has_room() || self.resident_bytes + bytes <= self.sixteenths(SHORTAGE_SIXTEENTHS)
+        self.has_room() || self.is_really_free(bytes)
     }
 
     /// Whether large computations must end.
@@ -190,9 +195,9 @@ mod tests {
     #[test]
     fn job_starts_beside_claims_that_do_not_fit_if_its_own_memory_is_free() {
         let beside_claims = |work_mib| usage(work_mib, 128, 256);
-        assert!(!beside_claims(704).has_room());
-        assert!(beside_claims(704).admits_job(128 * MIB));
-        assert!(!beside_claims(705).admits_job(128 * MIB));
+        assert!(!beside_claims(640).has_room());
+        assert!(beside_claims(640).admits_job(128 * MIB));
+        assert!(!beside_claims(641).admits_job(128 * MIB));
         assert!(usage(100, 128, 0).admits_job(2_048 * MIB));
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// One query may take the working memory of all queries divided by this number.
-const SHARE_DIVISOR: u64 = 8;
+const SHARE_DIVISOR: u64 = 32;
 const UNIT_BYTES: u64 = 4 << 10;
 
 /// One query's share of the working memory. Shared by clones.
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn reads_wait_beyond_the_share_and_an_oversized_one_runs_alone() {
-        let share = QueryShare::of(64 << 20);
+        let share = QueryShare::of(256 << 20);
         let take = |mib: u64| share.take(mib << 20).now_or_never();
         let first = take(6);
         assert!(first.is_some() && take(2).is_some());
