@@ -39,6 +39,7 @@ mod totals;
 fn context(compute: Arc<ComputePool>, cache: Arc<BlockCache>) -> Arc<ReadContext> {
     Arc::new(ReadContext {
         compute,
+        in_flight: cache.query_share(),
         cache,
         recall_floor: Arc::default(),
         plan: None,
