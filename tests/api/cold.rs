@@ -402,7 +402,7 @@ async fn query_with_little_working_memory_reads_its_segments_in_turn_and_finds_t
     }
     let exact =
         json!({"rank_by": ["vector", "kNN", vector(7)], "filters": ["id", "Gte", 0], "limit": 10});
-    let export = json!({"rank_by": ["id", "asc"], "limit": 600, "include_attributes": true});
+    let export = json!({"rank_by": ["id", "asc"], "limit": 3_000, "include_attributes": true});
     for (seed, body) in [(2, exact), (4, export)] {
         let run = async |app: Router| {
             let began = tokio::time::Instant::now();
