@@ -31,7 +31,7 @@ enum Pressure {
     Refuse,
 }
 
-/// The delay grows without proportion, so that writers of any speed settle at the pace of the flushes before they are refused.
+/// The delay rises steeply near the limit, so that fast writers settle at the pace of the flushes before they are refused.
 fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
     if tail_bytes >= max_bytes {
         return Pressure::Refuse;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// One query may take the working memory of all queries divided by this number.
+/// The divisor that gives a query's share from the working memory of all queries.
 const SHARE_DIVISOR: u64 = 32;
 const UNIT_BYTES: u64 = 4 << 10;
 
-/// One query's share of the working memory. Shared by clones.
+/// The share of the working memory that a query may have in flight. Shared by clones.
 #[derive(Debug, Clone)]
 pub struct QueryShare {
     total_units: u32,
