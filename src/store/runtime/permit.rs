@@ -252,7 +252,7 @@ impl MemoryBudget {
         if self.may_use_spare
             && let Ok(permit) = self.try_take(bytes, 0)
         {
-            return self.with_room(permit, total_bytes, self.wait_ms).await;
+            return self.with_room(permit, total_bytes).await;
         }
         let acquire = async {
             // Shares come first, so that a holder above its share does not block the queue of the whole budget.
@@ -269,7 +269,7 @@ impl MemoryBudget {
             })
         };
         match within_ms(self.wait_ms, acquire).await {
-            Some(Ok(permit)) => self.with_room(permit, total_bytes, self.wait_ms).await,
+            Some(Ok(permit)) => self.with_room(permit, total_bytes).await,
             Some(Err(_)) => Err(Error::internal(format!(
                 "the memory for {} is closed",
                 self.purpose
@@ -279,8 +279,9 @@ impl MemoryBudget {
     }
 
     /// Like `reserve`, for the text of a response. Lets later reservations pass while it waits for the budget: in the queue, a generous
-    /// estimate would hold up every small request.
+    /// estimate would hold up every small request. Room under the limit comes first, so that the budget stays free during that wait.
     pub async fn reserve_response(&self, bytes: u64) -> Result<Permit> {
+        let claim = self.claim(bytes, bytes, RESPONSE_ROOM_WAIT_MS).await?;
         let acquire = async {
             loop {
                 match self.try_take(bytes, 0) {
@@ -293,21 +294,25 @@ impl MemoryBudget {
         };
         let permit = within_ms(self.wait_ms, acquire).await;
         let permit = permit.ok_or_else(|| self.exhausted_error(bytes, self.wait_ms))??;
-        self.with_room(permit, bytes, RESPONSE_ROOM_WAIT_MS).await
+        Ok(Permit { claim, ..permit })
+    }
+
+    async fn with_room(&self, permit: Permit, total_bytes: u64) -> Result<Permit> {
+        let claim = self.claim(permit.bytes, total_bytes, self.wait_ms).await?;
+        Ok(Permit { claim, ..permit })
     }
 
     /// Waits for room under the limit of the process, if the reservation is large.
-    async fn with_room(
+    async fn claim(
         &self,
-        mut permit: Permit,
+        bytes: u64,
         total_bytes: u64,
         wait_ms: u64,
-    ) -> Result<Permit> {
-        if permit.bytes >= self.large_bytes {
-            permit.claim =
-                Box::pin(memory_limit::claim(permit.bytes, total_bytes, wait_ms)).await?;
+    ) -> Result<Option<Arc<Claim>>> {
+        if bytes < self.large_bytes {
+            return Ok(None);
         }
-        Ok(permit)
+        Box::pin(memory_limit::claim(bytes, total_bytes, wait_ms)).await
     }
 
     /// Like `reserve`, but clamps `bytes` to the whole budget, so that an estimate is never rejected as too large.
