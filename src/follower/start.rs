@@ -35,25 +35,26 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The names under which a new copy may store values that an old copy has under other names.
-    async fn possible_renames(&self, old: &Replica) -> Result<Vec<&str>> {
+    /// The reason why a new copy may store values under other names than an old copy, if it may.
+    fn possible_renames(&self, old: &Replica) -> Option<String> {
         let cursor = old.cursor().unwrap_or_default();
-        if let Some(earlier) = &cursor.column_names
-            && let Some(names) = earlier.renamed(self.table.id, &self.numbered_names())
-        {
-            return Ok(names);
-        }
         // The user has chosen another table for this name.
-        if !cursor.table.is_empty() && cursor.table != self.table.name {
-            return Ok(Vec::new());
+        let is_other_table = !cursor.table.is_empty() && cursor.table != self.table.name;
+        let earlier = cursor.column_names;
+        match earlier.and_then(|names| names.renamed(self.table.id, &self.numbered_names())) {
+            Some(names) if names.is_empty() => None,
+            Some(names) => Some(format!(
+                "the values of `{}` have other names in `{}`",
+                names.join("`, `"),
+                old.name()
+            )),
+            None if is_other_table => None,
+            // Equal names prove nothing, since two columns may have swapped them.
+            None => Some(format!(
+                "the table was replaced or its position is lost, so columns may have been renamed since `{}`",
+                old.name()
+            )),
         }
-        // Without numbers to compare, any new attribute may be a renamed one.
-        let metadata = old.namespace.metadata().await?;
-        let attributes = self.mapping.attributes.iter();
-        let names = attributes.map(|attribute| attribute.name.as_str());
-        Ok(Vec::from_iter(
-            names.filter(|name| metadata["schema"][*name].is_null()),
-        ))
     }
 
     /// Refuses a new copy after a rename that the user has not accepted. Keys and tokens hide attributes by name, and no server knows
@@ -68,10 +69,9 @@ impl<'a> Source<'a> {
         {
             return Ok(());
         }
-        let names = self.possible_renames(old).await?.join("`, `");
-        if names.is_empty() {
+        let Some(reason) = self.possible_renames(old) else {
             return Ok(());
-        }
+        };
         // Waiting keeps no log, since the next copy begins with a new slot.
         self.database.drop_slot().await?;
         let is_stopped = refusal::mark_outdated(follower).await?;
@@ -80,8 +80,8 @@ impl<'a> Source<'a> {
             follower.note_start();
         }
         Err(Error::invalid(format!(
-            "the values of `{names}` may have other names in `{old_name}`, and API keys and tokens hide attributes by name: make those \
-             that hide an old name hide the new one too, and restart the follower with --accept-renames {old_name}"
+            "{reason}, and API keys and tokens hide attributes by name: make those that hide an old name hide the new one too, and \
+             restart the follower with --accept-renames {old_name}"
         )))
     }
 

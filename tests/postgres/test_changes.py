@@ -102,7 +102,7 @@ def test_copy_resumes_after_a_kill_and_gives_way_to_a_migration(rig):
 def test_migration_is_followed_and_copies_only_if_it_changes_rows_silently(rig, statement, copy):
     rig.sql("create type mood as enum ('glad'); create table items (id int primary key, amount int, mood mood)")
     rig.sql("insert into items values (1, 1, 'glad'), (2, 2, 'glad')")
-    rig.follow()
+    rig.follow(*["--accept-renames=items-pg1"] * ("drop table" in statement))
     rig.sql(statement)
     rows = rig.query(rank_by=["id", "asc"], limit=9, include_attributes=True)["rows"]
     assert rows == [row for (row,) in rig.sql("select to_json(items) from items order by id")]
@@ -148,7 +148,7 @@ def test_table_is_copied_again_after_a_lost_slot_an_undo_and_a_restore(rig):
     rig.sql("delete from items where id = 1")
     eventually(lambda: not rig.sql("select from pg_replication_slots where active"))
     rig.sql("select pg_drop_replication_slot(slot_name) from pg_replication_slots")
-    follower = rig.follow()
+    follower = rig.follow("--accept-renames=items-pg2,items-pg3")
     assert rig.documents() == {2: {"amount": 2}} and "the slot is gone" in follower.log.read_text()
     for path, body in [("snapshots/before/restore", {}), ("undo", {"since": {"snapshot": "before"}})]:
         rig.server.post("/v1/namespaces/items/snapshots", {"name": "before"})

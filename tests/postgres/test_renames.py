@@ -14,6 +14,10 @@ REPLACE = (
     "create table next (id int primary key, level int, pay int); insert into next select * from items;"
     "drop table items; alter table next rename to items"
 )
+REPLACE_SWAPPED = (
+    "create table next (id int primary key, salary int, level int); insert into next select * from items;"
+    "drop table items; alter table next rename to items"
+)
 EVERYTHING = {"rank_by": ["id", "asc"], "limit": 9, "include_attributes": True}
 
 
@@ -31,8 +35,9 @@ def assert_waits(rig, follower, copy="items-pg1"):
         pytest.param(REUSE, {"level": 2, "pay": 5}, marks=pytest.mark.quick),
         (SWAP, {"salary": 2, "level": 5}),
         (REPLACE, {"level": 2, "pay": 5}),
+        (REPLACE_SWAPPED, {"salary": 2, "level": 5}),
     ],
-    ids=["rename", "reuse", "swap", "replace"],
+    ids=["rename", "reuse", "swap", "replace", "replace-swapped"],
 )
 def test_renamed_column_is_copied_only_once_that_is_accepted(rig, migration, document):
     rig.sql(TABLE)
@@ -63,12 +68,13 @@ def test_rename_while_no_follower_runs_is_found_and_can_be_taken_back(rig):
     assert rig.documents() == {1: {"level": 3, "salary": 5}}
 
 
-def test_rename_is_found_after_a_restore_has_removed_the_cursor(rig):
+@pytest.mark.parametrize("migration", [REUSE, SWAP], ids=["reuse", "swap"])
+def test_rename_is_found_after_a_restore_has_removed_the_cursor(rig, migration):
     rig.sql(TABLE)
     kill(rig.follow())
     rig.server.post("/v1/namespaces/items/snapshots", {"name": "before"})
     rig.server.post("/v1/namespaces/items/snapshots/before/restore", {})
-    rig.sql(REUSE)
+    rig.sql(migration)
     assert_waits(rig, rig.follow(until="--accept-renames"))
 
 

@@ -59,7 +59,7 @@ def test_settings_outlast_a_new_copy_unless_the_column_or_its_flags_change(rig):
     rig.sql("alter table items alter code type int using code::int")
     # This follower writes to the bucket without a server.
     command = [flag for flag in rig.command("--search=title") if not flag.startswith("--url")]
-    await_line(rig.processes.start([*command, "--storage-url=elacsym-data"]), "following")
+    await_line(rig.processes.start([*command, "--storage-url=elacsym-data", "--accept-renames=items-pg3"]), "following")
     eventually(lambda: rig.copy_name() == "items-pg3")
     expected["schema"] |= {"code": {"type": "int", "filterable": True}, "body": {"type": "string", "filterable": True}}
     assert (settings(rig), rig.copy_name()) == (expected, "items-pg3")
