@@ -339,26 +339,57 @@ fn on_a_sheet(id: u64, dims: usize) -> RawValue {
     }))
 }
 
+async fn write_sheet(engine: &Engine, ids: std::ops::Range<u64>, dims: usize) {
+    for start in ids.step_by(700) {
+        let documents = (start..start + 700).map(|id| Document {
+            id: RawValue::Uint(id),
+            attributes: vec![
+                (Arc::from("vector"), on_a_sheet(id, dims)),
+                (Arc::from("year"), RawValue::Int((id % 40) as i64)),
+            ],
+        });
+        let batch = WriteBatch::upsert(documents.collect())
+            .with_schema(schema(&[("vector", &format!("[{dims}]f32"))]))
+            .with_metric(DistanceMetric::EuclideanSquared);
+        tools::write(engine, batch).await;
+    }
+    tools::flush(engine).await;
+}
+
+#[tokio::test]
+async fn codes_that_fit_only_one_by_one_are_never_loaded_and_keep_their_recall() {
+    const DIMS: usize = 1_024;
+    let options = EngineOptions {
+        cache_bytes: 4 << 20,
+        ..EngineOptions::default()
+    };
+    let engine = engine_with(memory(), 1, options);
+    write_sheet(&engine, 0..2_100, DIMS).await;
+    write_sheet(&engine, 2_100..4_200, DIMS).await;
+    let view = view(&engine).await;
+    let attribute = view.schema.vectors()[0].1.id;
+    assert_eq!(view.segments.len(), 2);
+    for (year, matching) in [(0, 4_200), (30, 1_050), (38, 210)] {
+        let filter = tools::from(year).filter.expect("a filter");
+        let vectors = (0..20).map(|id| on_a_sheet(1_000_000 + id, DIMS));
+        let recall = recall(&engine, vectors, &filter, matching).await;
+        assert!(recall >= 0.97, "{matching}: {recall}");
+    }
+    for reader in view.segments.iter() {
+        let clusters = reader.clusters(attribute, DistanceMetric::EuclideanSquared);
+        let clusters = clusters.await.expect("it is whole").expect("an index");
+        assert!(clusters.codes_bytes() < reader.cache().codes_room_bytes());
+        assert!(reader.resident_codes(attribute).is_untouched());
+    }
+}
+
 #[tokio::test]
 async fn search_of_a_multi_cluster_segment_meets_the_recall_target() {
     // The fewest rows that make more than one cluster.
     const DIMS: usize = 1_024;
     const ROWS: u64 = 4_200;
     let engine = engine_on(memory(), 1);
-    for start in (0..ROWS).step_by(700) {
-        let documents = (start..start + 700).map(|id| Document {
-            id: RawValue::Uint(id),
-            attributes: vec![
-                (Arc::from("vector"), on_a_sheet(id, DIMS)),
-                (Arc::from("year"), RawValue::Int((id % 40) as i64)),
-            ],
-        });
-        let batch = WriteBatch::upsert(documents.collect())
-            .with_schema(schema(&[("vector", &format!("[{DIMS}]f32"))]))
-            .with_metric(DistanceMetric::EuclideanSquared);
-        tools::write(&engine, batch).await;
-    }
-    tools::flush(&engine).await;
+    write_sheet(&engine, 0..ROWS, DIMS).await;
     let view = view(&engine).await;
     let [reader] = &view.segments[..] else {
         panic!("one segment");

@@ -367,6 +367,8 @@ impl Replay {
         });
         let coverage = coverage.unwrap_or_default();
         let plan = VectorPlanner::new(&*view.vector_indexes, &coverage, nearest).predict(&matches);
+        let readers = (0..matches.len()).map(|position| models[position / step].trace.reader);
+        let plan = plan.within_memory(readers, nearest);
         for probe in &plan.probes {
             self.work.add(self.index_reads.probe(probe));
         }
@@ -374,6 +376,7 @@ impl Replay {
             model.vector_search = PlannedSearch {
                 access: *access,
                 is_beside_index: plan.is_beside_index,
+                lacks_memory: plan.lacks_memory,
                 tenants: tenants.clone(),
                 codes_per_match,
             };

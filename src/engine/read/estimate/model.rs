@@ -44,6 +44,7 @@ pub(super) struct SegmentModel<'a> {
 pub(super) struct PlannedSearch {
     pub(super) access: SegmentAccess,
     pub(super) is_beside_index: bool,
+    pub(super) lacks_memory: bool,
     /// The tenants that the search is confined to.
     pub(super) tenants: Option<Tenants>,
     /// The rows of these tenants for each row that matches the whole filter.

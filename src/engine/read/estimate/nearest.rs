@@ -179,6 +179,7 @@ impl SegmentModel<'_> {
             place,
             is_beside_index: self.vector_search.is_beside_index,
             has_far_filter: false,
+            lacks_memory: self.vector_search.lacks_memory,
         };
         let sign_bytes = self.trace.layout.bytes(Region::Signs(attr));
         let strategy = Strategy::without_clusters(sizes.n_rows, sign_bytes, segment_search);

@@ -105,7 +105,8 @@ pub(in crate::read) async fn describe(
         let vector_plan = approximate_search(bound).map(|nearest| {
             let planner =
                 VectorPlanner::new(&*source.vector_indexes, &tenant_scan.coverage, nearest);
-            (nearest, planner.predict(&matches))
+            let plan = planner.predict(&matches);
+            (nearest, plan.within_memory(&*source.segments, nearest))
         });
         if let Some((_, plan)) = &vector_plan {
             describe_probes(&mut text, source, plan).await?;
@@ -308,6 +309,7 @@ async fn describe_access(
         place: CodesPlace::of(&part.reader, nearest.attribute),
         is_beside_index: plan.is_beside_index,
         has_far_filter: false,
+        lacks_memory: plan.lacks_memory,
     };
     let by_footer = Strategy::by_footer(&part.reader, nearest.attribute, search);
     let strategy = match part.or_fall_back(clusters)?.flatten() {

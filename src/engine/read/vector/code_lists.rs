@@ -16,6 +16,7 @@ use crate::format::segment::{Footer, SignList, TenantCodes, TenantPiece, VectorC
 use crate::namespace::{SCANNED_BYTES_MAX, with_segment_context};
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{CandidateRow, Part};
+use crate::store::StoreKind;
 use crate::types::AttrId;
 use crate::vector::ivf::SearchWork;
 use crate::vector::leaves::{BlockSearch, ListedBlock};
@@ -189,10 +190,17 @@ pub(super) async fn search(
         nearest.k.min(n_matches),
         miss_rates.fold(1.0, f64::min),
     );
+    // A large round saves round trips, which only a remote store has.
+    let round_bytes_max = match parts[0].reader.bucket().kind() {
+        StoreKind::Http => SCANNED_BYTES_MAX,
+        StoreKind::Local | StoreKind::Memory => BATCH_BYTES,
+    };
     let mut damaged = Vec::new();
     while !batches.is_empty() {
         let sizes: Vec<u64> = batches.iter().map(|(_, batch)| batch.bytes()).collect();
-        let round = Vec::from_iter(batches.drain(..batch_length(&sizes, SCANNED_BYTES_MAX)));
+        let round = Vec::from_iter(batches.drain(..batch_length(&sizes, round_bytes_max)));
+        let round_bytes = sizes[..round.len()].iter().sum();
+        let _memory = parts[0].context.cache.reserve_step(round_bytes).await?;
         let mut reads = Vec::new();
         for (position, batch) in &round {
             reads.push(batch.read(&parts[*position]));

@@ -5,9 +5,9 @@
 //! the leaves would have to be fetched, or if it leads away from the query (`far_filter.rs`).
 
 use super::inputs::NearestQuery;
-use super::strategy::codes_spare_reads;
+use super::strategy::{PROBE_BYTES_FACTOR, codes_spare_reads};
 use crate::namespace::{PROBED_SELECTIVITY_DIVISOR, SCANNED_BYTES_MAX, is_passed_over_while_cold};
-use crate::segment::{OpenVectorIndex, VectorIndexReader};
+use crate::segment::{OpenVectorIndex, SegmentReader, VectorIndexReader};
 use crate::vector::leaves::Tree;
 
 /// The depth of an index grows with this power of its share of the rows.
@@ -72,6 +72,8 @@ pub(in crate::read) struct VectorPlan<'a> {
     pub(in crate::read) is_beside_index: bool,
     /// Whether an earlier plan has found that the filter leads away from the query.
     pub(super) has_far_filter: bool,
+    /// Whether the codes on the path [`AccessPath::Clusters`] cannot all stay in memory beside the probed leaves.
+    pub(in crate::read) lacks_memory: bool,
 }
 
 /// The search of one vector index.
@@ -210,6 +212,7 @@ impl<'a> VectorPlanner<'a> {
             segments,
             is_beside_index: 2 * n_by_clusters < n_rows,
             has_far_filter: false,
+            lacks_memory: false,
         }
     }
 
@@ -245,6 +248,26 @@ impl<'a> VectorPlanner<'a> {
 }
 
 impl VectorPlan<'_> {
+    /// Compares the codes of the segments, given by position, with the memory for codes.
+    pub(in crate::read) fn within_memory<'r>(
+        mut self,
+        readers: impl IntoIterator<Item = &'r SegmentReader>,
+        nearest: NearestQuery<'_>,
+    ) -> Self {
+        let row_bytes = (PROBE_BYTES_FACTOR * nearest.vector.len() / 8) as u64;
+        let leaf_bytes = self.probes.iter().map(|probe| probe.reader.leaf_bytes());
+        let mut n_bytes: u64 = leaf_bytes.sum();
+        let mut room_bytes = u64::MAX;
+        for (reader, access) in readers.into_iter().zip(&self.segments) {
+            if access.path == AccessPath::Clusters {
+                n_bytes += reader.segment().rows * row_bytes;
+                room_bytes = reader.cache().codes_room_bytes();
+            }
+        }
+        self.lacks_memory = n_bytes > room_bytes;
+        self
+    }
+
     /// Chooses what to fetch for a plan that rests on a guess of the filter's matches.
     pub(super) fn early_fetch(&self, open_indexes: &[OpenVectorIndex]) -> EarlyFetch {
         let scan_code_bytes = open_indexes

@@ -186,6 +186,7 @@ impl<'a> NearestSearch<'a> {
                     index.addresses.count_covered(member, &part.live_mask)
                 })
             });
+            plan = plan.within_memory(&*self.source.segments, self.nearest);
             plan.has_far_filter = has_far_filter;
             let error = match self.run_plan(&plan, parts, &indexes).await {
                 Ok(Some(tops)) => return Ok(tops),

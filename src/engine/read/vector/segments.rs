@@ -11,7 +11,7 @@ use super::exact::compare_part;
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX, batch_length};
 use super::plan::VectorPlan;
 use super::rerank::rerank;
-use super::strategy::{CodesPlace, SegmentSearch, Strategy, codes_spare_reads};
+use super::strategy::{CodesPlace, SegmentSearch, Strategy, VECTOR_READ_BYTES, codes_spare_reads};
 use crate::boxed;
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
@@ -31,9 +31,6 @@ use crate::vector::rabitq::CodeQuery;
 /// Maximum bytes of codes that are fetched and held at a time, or scanned in one job, however many clusters a query probes.
 const FETCHED_CODES_BYTES_MAX: u64 = 16 << 20;
 
-/// The cost of reading one vector by itself, in bytes of codes that could be loaded instead.
-const VECTOR_READ_BYTES: u64 = 16 << 10;
-
 /// Segments from which a search reads a large part of their codes, since it probes the nearest clusters of each.
 const MANY_SEGMENTS: usize = 32;
 /// The codes that a search may load before it runs: about half a second.
@@ -49,16 +46,20 @@ struct ClusteredPart {
     strategy: Strategy,
 }
 
-/// Records the bytes that were read in place of a segment's codes of `all_bytes`, and schedules their load if the segment is hot.
+/// Records the bytes that were read in place of a segment's codes of `all_bytes`, and schedules their load if the segment is hot. Where
+/// memory is lacking, each load would only evict the codes that the same search needs next.
 fn record_reads(
     part: &Part,
     codes: &ResidentCodes,
     [n_bytes, all_bytes]: [u64; 2],
     nearest: NearestQuery<'_>,
+    plan: &VectorPlan<'_>,
 ) {
     if codes.is_whole() {
         part.reader.count_codes(n_bytes);
-    } else if let Some(load) = codes.record_reads(n_bytes, all_bytes) {
+    } else if !plan.lacks_memory
+        && let Some(load) = codes.record_reads(n_bytes, all_bytes)
+    {
         let job = WarmupJob::Codes(part.reader.clone(), nearest.attribute, nearest.metric, load);
         part.context.warmup.schedule(job);
     }
@@ -82,6 +83,7 @@ pub(super) async fn search(
         place: CodesPlace::of(&part.reader, nearest.attribute),
         is_beside_index: plan.is_beside_index,
         has_far_filter: plan.has_far_filter,
+        lacks_memory: plan.lacks_memory,
     };
     let searches = Vec::from_iter(parts.iter().map(segment_search));
     let by_footer = |(part, search): (&Part, &SegmentSearch)| match nearest.exact {
@@ -128,7 +130,7 @@ pub(super) async fn search(
         };
         if let Some(batches) = batches {
             let n_bytes = batches.iter().map(CodeBatch::bytes).sum();
-            record_reads(part, &codes, [n_bytes, all_bytes], nearest);
+            record_reads(part, &codes, [n_bytes, all_bytes], nearest, plan);
             scanned_batches.extend(
                 batches
                     .into_iter()
@@ -138,7 +140,7 @@ pub(super) async fn search(
         } else {
             if codes_spare_reads(search.n_matches, nearest.k) {
                 let n_bytes = search.n_matches as u64 * VECTOR_READ_BYTES;
-                record_reads(part, &codes, [n_bytes, all_bytes], nearest);
+                record_reads(part, &codes, [n_bytes, all_bytes], nearest, plan);
             }
             by_vectors.push(part.clone());
         }
@@ -156,7 +158,7 @@ pub(super) async fn search(
         span.scope(code_lists::search(&scanned_parts, scanned_batches, nearest))
             .await
     };
-    let probes = search_readable(&parts, by_codes, nearest);
+    let probes = search_readable(&parts, by_codes, nearest, plan);
     let (mut tops, scanned_tops, probed_tops) =
         future::try_join3(exact_scans, code_scans, probes).await?;
     tops.extend(scanned_tops.into_iter().chain(probed_tops));
@@ -230,6 +232,7 @@ async fn search_readable(
     parts: &[Part],
     mut indexed: Vec<ClusteredPart>,
     nearest: NearestQuery<'_>,
+    plan: &VectorPlan<'_>,
 ) -> Result<Vec<SegmentTop>> {
     let mut tops = Vec::new();
     while !indexed.is_empty() {
@@ -237,7 +240,7 @@ async fn search_readable(
         let span = Span::child("search.clusters");
         let error = match span
             .set_number("elacsym.segments", segments.len())
-            .scope(search_by_codes(parts, &segments, nearest))
+            .scope(search_by_codes(parts, &segments, nearest, plan))
             .await
         {
             Ok(tops_by_codes) => {
@@ -272,6 +275,7 @@ async fn search_by_codes(
     parts: &[Part],
     indexed: &Arc<[ClusteredPart]>,
     nearest: NearestQuery<'_>,
+    plan: &VectorPlan<'_>,
 ) -> Result<Vec<SegmentTop>> {
     let clusters = indexed.iter().map(|segment| &*segment.clusters.clusters);
     let vector = Clusters::query(clusters, nearest.vector);
@@ -317,7 +321,7 @@ async fn search_by_codes(
     }
     for (segment, n_bytes) in indexed.iter().zip(read_bytes) {
         let sizes = [n_bytes, segment.clusters.codes_bytes()];
-        record_reads(&segment.part, &segment.codes, sizes, nearest);
+        record_reads(&segment.part, &segment.codes, sizes, nearest, plan);
     }
     indexed[0].part.context.count_work(search.work());
     let candidates = search.finish().into_iter().map(|candidate| CandidateRow {

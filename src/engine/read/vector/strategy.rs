@@ -11,9 +11,11 @@ use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
 /// Codes are worth scoring if the matches are at least this many times the wanted rows.
 const CODED_MATCHES_PER_RESULT: usize = 4;
 /// Probing a cluster fetches its row codes too, and so this many times the bytes.
-const PROBE_BYTES_FACTOR: usize = 4;
+pub(super) const PROBE_BYTES_FACTOR: usize = 4;
 /// The cost of a request to a remote store, in bytes.
 const REQUEST_BYTES: u64 = 64 << 10;
+/// The cost of reading one vector by itself from a disk, in bytes of codes that could be read instead.
+pub(super) const VECTOR_READ_BYTES: u64 = 16 << 10;
 /// The size of a segment's codes from which the first search beside a vector index gains by skipping the finer ones.
 const SKIPPED_CODES_BYTES_MIN: u64 = 4 << 20;
 
@@ -76,6 +78,8 @@ pub(in crate::read) struct SegmentSearch {
     pub(in crate::read) is_beside_index: bool,
     /// Whether the filter is known to lead away from the query, so that nearly all clusters would be probed.
     pub(in crate::read) has_far_filter: bool,
+    /// Whether the codes that the query reads cannot all stay in memory.
+    pub(in crate::read) lacks_memory: bool,
 }
 
 /// The sizes that decide the strategy of one search in a segment.
@@ -91,15 +95,24 @@ pub(in crate::read) struct SearchSizes {
 }
 
 impl SegmentSearch {
+    /// Whether every such search will read the codes anew.
+    fn is_always_cold(self) -> bool {
+        self.lacks_memory && self.place != CodesPlace::Memory
+    }
+
     /// Whether fetching the 1-bit codes of all rows is cheaper than fetching the clusters with the nearest matches.
-    fn is_narrow_and_remote(self, n_rows: usize) -> bool {
-        self.place.is_remote() && self.n_matches * SCANNED_SELECTIVITY_DIVISOR < n_rows
+    fn is_narrow_and_cold(self, n_rows: usize) -> bool {
+        (self.place.is_remote() || self.is_always_cold())
+            && self.n_matches * SCANNED_SELECTIVITY_DIVISOR < n_rows
     }
 
     /// Whether fetching the vectors of the matches is cheaper than fetching so many bytes of codes.
     fn are_vectors_cheaper(self, code_bytes: u64) -> bool {
-        let is_few =
-            self.n_matches as u64 * REQUEST_BYTES <= code_bytes || self.n_matches <= self.k;
+        let read_bytes = match self.place.is_remote() {
+            true => REQUEST_BYTES,
+            false => VECTOR_READ_BYTES,
+        };
+        let is_few = self.n_matches as u64 * read_bytes <= code_bytes || self.n_matches <= self.k;
         is_few && self.n_matches <= ROWS_LOOKED_UP_MAX
     }
 }
@@ -112,7 +125,7 @@ impl Strategy {
         search: SegmentSearch,
     ) -> Option<Self> {
         let is_listed = (1..=SCANNED_BYTES_MAX).contains(&sign_bytes);
-        (is_listed && search.is_narrow_and_remote(n_rows)).then(|| {
+        (is_listed && search.is_narrow_and_cold(n_rows)).then(|| {
             match search.are_vectors_cheaper(sign_bytes) {
                 true => Self::ExactScan,
                 false => Self::ScoreSigns,
@@ -129,7 +142,7 @@ impl Strategy {
         let n_rows = reader.segment().rows as usize;
         // Spares most searches the lookup of the footer.
         let segment = search
-            .is_narrow_and_remote(n_rows)
+            .is_narrow_and_cold(n_rows)
             .then(|| reader.cached())??;
         let list = segment.footer().sign_lists().get(&attribute)?;
         Self::without_clusters(n_rows, list.codes.end - list.centroids.start, search)
@@ -161,6 +174,7 @@ impl Strategy {
             place,
             is_beside_index,
             has_far_filter,
+            ..
         } = search;
         let is_scored_by_row = has_far_filter && place == CodesPlace::Memory;
         let is_probed = !is_scored_by_row && !Clusters::is_few_for(sizes.n_probes, n_matches, k);
@@ -168,22 +182,23 @@ impl Strategy {
         let has_few_probes = PROBE_BYTES_FACTOR * sizes.n_probes < sizes.n_clusters;
         let are_probes_cheaper =
             is_probed && sizes.scan_code_bytes > SCANNED_BYTES_MAX && has_few_probes;
-        if search.is_narrow_and_remote(sizes.n_rows) && !are_probes_cheaper {
+        if search.is_narrow_and_cold(sizes.n_rows) && !are_probes_cheaper {
             if search.are_vectors_cheaper(sizes.scan_code_bytes) {
                 return Self::ExactScan;
             }
             return Self::ScanCodes;
         }
-        if is_probed {
-            // Such a segment holds few of the nearest rows, yet a search probes most of its clusters.
-            if is_beside_index
-                && place == CodesPlace::UntouchedRemoteStore
-                && sizes.code_bytes >= SKIPPED_CODES_BYTES_MIN
-                && !has_few_probes
-            {
-                return Self::ScanCodes;
-            }
+        // A segment beside an index holds few of the nearest rows, yet a search probes most of its clusters.
+        let is_first_beside_index = is_beside_index
+            && place == CodesPlace::UntouchedRemoteStore
+            && sizes.code_bytes >= SKIPPED_CODES_BYTES_MIN;
+        if is_probed && (has_few_probes || !(is_first_beside_index || search.is_always_cold())) {
             return Self::ProbeClusters;
+        }
+        if is_probed
+            || (search.is_always_cold() && !search.are_vectors_cheaper(sizes.scan_code_bytes))
+        {
+            return Self::ScanCodes;
         }
         // Fetching the codes of scattered rows takes about as many requests as fetching their vectors.
         let is_few = n_matches <= k.max(2 * sizes.n_clusters).min(ROWS_LOOKED_UP_MAX);
@@ -216,18 +231,22 @@ mod tests {
             place,
             is_beside_index: false,
             has_far_filter: false,
+            lacks_memory: false,
         }
     }
 
-    fn strategy(matching: usize, n_probes: usize, place: CodesPlace) -> Strategy {
-        let sizes = SearchSizes {
+    fn sizes(n_probes: usize) -> SearchSizes {
+        SearchSizes {
             n_rows: 256_000,
             n_clusters: 1_000,
             n_probes,
             scan_code_bytes: 12 << 20,
             code_bytes: 48 << 20,
-        };
-        Strategy::for_sizes(sizes, search(matching, place))
+        }
+    }
+
+    fn strategy(matching: usize, n_probes: usize, place: CodesPlace) -> Strategy {
+        Strategy::for_sizes(sizes(n_probes), search(matching, place))
     }
 
     #[test]
@@ -311,6 +330,27 @@ mod tests {
                 ..search(50_000, place)
             };
             assert_eq!(Strategy::for_sizes(sizes, search), expected, "{search:?}");
+        }
+    }
+
+    #[test]
+    fn codes_that_cannot_stay_in_memory_are_read_as_one_bit_unless_few_clusters_suffice() {
+        use CodesPlace::{LocalStore, Memory, RemoteStore};
+        for (n_matches, n_probes, place, expected) in [
+            (700, 1_000, LocalStore, Strategy::ExactScan),
+            (800, 1_000, LocalStore, Strategy::ScanCodes),
+            (256_000, 250, LocalStore, Strategy::ScanCodes),
+            (256_000, 250, RemoteStore, Strategy::ScanCodes),
+            (256_000, 249, LocalStore, Strategy::ProbeClusters),
+            (256_000, 250, Memory, Strategy::ProbeClusters),
+            (800, 1_000, Memory, Strategy::CodesByRow),
+        ] {
+            let search = SegmentSearch {
+                lacks_memory: true,
+                ..search(n_matches, place)
+            };
+            let found = Strategy::for_sizes(sizes(n_probes), search);
+            assert_eq!(found, expected, "{n_probes} probes, {search:?}");
         }
     }
 
