@@ -28,9 +28,10 @@ const INLINE_BYTES_MAX: u64 = 64 << 10;
 const SHORT_QUERY_CPU_US: u64 = 10_000;
 const MEDIUM_QUERY_CPU_US: u64 = 250_000;
 
-/// The `nice` value of medium and long queries, writes and flushes.
+/// The `nice` value of medium queries, writes and flushes.
 const REQUEST_NICENESS: i32 = 5;
-/// The `nice` value of merges and index builds.
+/// The `nice` value of merges, index builds and long queries. Those read their input at the normal priority, and with a higher one here
+/// they would starve the flushes.
 const BACKGROUND_NICENESS: i32 = 10;
 /// The `nice` values of a local model's threads, for queries and for writes.
 const MODEL_NICENESS: i32 = 5;
@@ -73,10 +74,10 @@ impl ComputePool {
     pub fn with_background(mut self, n_threads: usize) -> Result<Self> {
         let priority = Priority::Nice(REQUEST_NICENESS);
         self.medium_queries = Some(Lane::start("medium", self.n_threads(), priority)?);
-        self.long_queries = Some(Lane::start("long", self.n_threads(), priority)?);
         self.writes = Some(Lane::start("write", self.n_threads(), priority)?);
         self.flushes = Some(Lane::start("flush", n_threads, priority)?);
         let priority = Priority::Nice(BACKGROUND_NICENESS);
+        self.long_queries = Some(Lane::start("long", self.n_threads(), priority)?);
         self.background = Some(Lane::start("background", n_threads, priority)?);
         Ok(self)
     }
