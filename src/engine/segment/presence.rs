@@ -97,7 +97,7 @@ impl CachedSegment<'_> {
                 }
             }
             Region::Signs(attr) => {
-                let list = footer.sign_lists().get(&attr);
+                let list = footer.sign_list(attr);
                 let n_vectors = footer.vector_pages(attr).map_or(0, |pages| pages.values());
                 sample(n_vectors.into())
                     .filter_map(|vector| Some(list?.piece(vector as usize / list?.piece_codes())))

@@ -31,7 +31,10 @@ const ROW_NUMBER_BYTES: u64 = 4;
 pub type SharedClusters = BTreeMap<AttrId, Arc<VectorClusters>>;
 
 /// Sections of the index file and parts of its footer, each with its name prefix.
-pub(super) type Sections = Vec<(&'static str, Vec<u8>)>;
+type Sections = BTreeMap<&'static str, Vec<u8>>;
+
+/// The sections of each vector attribute that has an index.
+pub(super) type Codes = BTreeMap<AttrId, Sections>;
 
 /// Whether `n_vectors` vectors are enough for an index.
 pub fn is_indexed(n_vectors: u64, vector_bytes: usize) -> bool {
@@ -44,7 +47,7 @@ pub(super) fn build_vector_indexes(
     schema: &NamespaceSchema,
     shared: &SharedClusters,
     executor: &dyn PairExecutor,
-) -> BTreeMap<AttrId, Sections> {
+) -> Codes {
     let vectors = schema.vectors().into_iter();
     let indexes = vectors.filter_map(|(_, attribute)| {
         let sections = build(
@@ -109,11 +112,11 @@ fn build(
             scan.extend_from_slice(&row.to_le_bytes());
         }
     }
-    let mut sections = vec![
+    let mut sections = Sections::from([
         (names::CLUSTERS, head),
         (names::SCAN_CODES, scan),
         (names::ROW_CODES, index.codes),
-    ];
+    ]);
     if let Some(signs) = signs.flatten() {
         let directory = SignList::encode_directory(&space, clusters.query_norm(), clusters.len());
         sections.extend([(names::SIGN_CODES, signs), (names::SIGNS, directory)]);

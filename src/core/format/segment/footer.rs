@@ -16,9 +16,10 @@ use super::dialect::Dialect;
 use super::head::{Column, Head, RowOrder, Span, names};
 use super::id_filter::IdFilter;
 use super::ids::{IdBlock, IdDirectory, IdRead, RowIdRead};
+use super::indexes::Indexes;
 use super::metadata;
 use super::parquet::has_small_pages;
-use super::parts::{Parts, attributes, section, sign_lists, sparse, tenant_codes, texts, vectors};
+use super::parts::{Parts, section};
 use super::signs::SignList;
 use super::sums::BlockSums;
 use super::tenants::TenantCodes;
@@ -28,58 +29,6 @@ use crate::format::frame::{self, Cursor, ObjectKind, corrupt};
 use crate::format::json;
 use crate::index::{AttributeIndex, IndexCoverage, SparseIndex, TextIndex};
 use crate::types::{AttrId, DocId, FooterRef, IdKind, Stats, limits};
-
-/// A footer under construction.
-#[derive(Debug)]
-pub(super) struct FooterDraft {
-    pub(super) head: Head,
-    pub(super) parts: Vec<u8>,
-}
-
-impl FooterDraft {
-    pub(super) fn part(&mut self, name: String, bytes: &[u8]) {
-        let start = self.parts.len() as u64;
-        self.parts.extend_from_slice(bytes);
-        let span = (start, self.parts.len() as u64);
-        self.head.parts.insert(name, span);
-    }
-
-    /// Like [`Self::part`], at the offset where an earlier part ends.
-    pub(super) fn insert_part(&mut self, name: String, offset: usize, bytes: &[u8]) {
-        self.parts.splice(offset..offset, bytes.iter().copied());
-        let (start, length) = (offset as u64, bytes.len() as u64);
-        for span in self.head.parts.values_mut().filter(|span| span.0 >= start) {
-            *span = (span.0 + length, span.1 + length);
-        }
-        self.head.parts.insert(name, (start, start + length));
-    }
-
-    /// Appends a section to the index file and records its range.
-    pub(super) fn section(&mut self, name: String, index: &mut Vec<u8>, bytes: &[u8]) {
-        let start = index.len() as u64;
-        index.extend_from_slice(bytes);
-        let span = (start, index.len() as u64);
-        self.head.sections.insert(name, span);
-    }
-
-    /// Seals the footer and returns it with a reference to it at `offset` in the index file. Its format level is that of the
-    /// Parquet file's `dialect`.
-    pub(super) fn seal(&self, offset: u64, dialect: Dialect) -> Result<(Vec<u8>, FooterRef)> {
-        let head = json::encode(&self.head)?;
-        let mut payload = Vec::with_capacity(4 + head.len() + self.parts.len());
-        payload.extend_from_slice(&(head.len() as u32).to_le_bytes());
-        payload.extend_from_slice(&head);
-        payload.extend_from_slice(&self.parts);
-        let footer = frame::seal_at(ObjectKind::Footer, dialect.level(), &payload);
-        let footer_ref = FooterRef {
-            offset,
-            bytes: footer.len() as u64,
-            hash: xxh3_128(&footer),
-            lead: 0,
-        };
-        Ok((footer, footer_ref))
-    }
-}
 
 /// A decoded footer: the entry point to both files of a segment.
 #[derive(Debug, Clone)]
@@ -95,12 +44,7 @@ pub struct Footer {
     ids: IdDirectory,
     columns: Vec<Column>,
     id_field: FieldRef,
-    vectors: Vec<VectorPages>,
-    sign_lists: BTreeMap<AttrId, Arc<SignList>>,
-    tenant_codes: BTreeMap<AttrId, Arc<TenantCodes>>,
-    attributes: BTreeMap<AttrId, Arc<AttributeIndex>>,
-    sparse: BTreeMap<AttrId, Arc<SparseIndex>>,
-    texts: BTreeMap<AttrId, Arc<TextIndex>>,
+    indexes: Indexes,
     parquet: ArrowReaderMetadata,
     parquet_part_bytes: usize,
 }
@@ -161,7 +105,6 @@ impl Footer {
         let parquet = metadata::decode(key, head.parquet_bytes, Bytes::copy_from_slice(tail))?;
         frame::check_level(key, level, Dialect::of_file(parquet.schema()).level())?;
         let (id_field, columns) = metadata::columns(key, &parquet, &head)?;
-        let vectors = vectors(key, rows, &head, &parts)?;
         let index_bytes = head.sections.values().map(|span| span.1).max().unwrap_or(0);
         Ok(Self {
             key: key.into(),
@@ -182,12 +125,7 @@ impl Footer {
                 parts.get(names::ID_FILTER)?,
                 parts.find(names::ID_CHECKS)?,
             )?,
-            sign_lists: sign_lists(key, &vectors, &head, &parts)?,
-            vectors,
-            tenant_codes: tenant_codes(key, &head, &parts)?,
-            attributes: attributes(key, rows, &head, &parts)?,
-            sparse: sparse(key, rows, &head, &parts)?,
-            texts: texts(key, rows, &head, &parts)?,
+            indexes: Indexes::open(&head, &parts)?,
             columns,
             id_field,
             parquet,
@@ -214,12 +152,7 @@ impl Footer {
             parquet_sums: BlockSums::of(&[]),
             index_sums: BlockSums::of(&[]),
             ids: IdDirectory::empty(head.id_kind),
-            vectors: Vec::new(),
-            sign_lists: BTreeMap::new(),
-            tenant_codes: BTreeMap::new(),
-            attributes: BTreeMap::new(),
-            sparse: BTreeMap::new(),
-            texts: BTreeMap::new(),
+            indexes: Indexes::default(),
             columns,
             id_field,
             parquet,
@@ -318,32 +251,36 @@ impl Footer {
 
     /// Finds the pages of a vector attribute; `None` if the segment has no such column.
     pub fn vector_pages(&self, attr: AttrId) -> Option<&VectorPages> {
-        self.vectors.iter().find(|pages| pages.attr() == attr)
+        self.indexes.get(attr)
     }
 
     /// Finds the index of a vector attribute; `None` if it needs an exact scan.
     pub fn vector_index(&self, attr: AttrId) -> Option<VectorIndex> {
-        let section = |name: &str| self.section(&format!("{name}{}", attr.0));
-        Some(VectorIndex {
-            clusters: section(names::CLUSTERS)?,
-            scan_codes: section(names::SCAN_CODES)?,
-            row_codes: section(names::ROW_CODES)?,
-        })
+        self.indexes.get(attr).cloned()
     }
 
-    /// The signs of each vector attribute that has a list of them in the order of the rows.
-    pub fn sign_lists(&self) -> &BTreeMap<AttrId, Arc<SignList>> {
-        &self.sign_lists
+    /// The signs of a vector attribute in the order of the rows, if the segment has a list of them.
+    pub fn sign_list(&self, attr: AttrId) -> Option<&Arc<SignList>> {
+        self.indexes.get(attr)
+    }
+
+    /// The ascending ranges of the index file that few queries read, so that a warm-up loads them last. `is_covered` tells the
+    /// attributes whose rows are in a vector index.
+    pub fn seldom_read_ranges(&self, is_covered: impl Fn(AttrId) -> bool) -> Vec<Range<u64>> {
+        self.indexes.seldom_read_ranges(is_covered)
     }
 
     /// The codes of a vector attribute in the order of the tenants, if the segment has them.
     pub fn tenant_codes(&self, attr: AttrId) -> Option<&Arc<TenantCodes>> {
-        self.tenant_codes.get(&attr)
+        self.indexes.get(attr)
     }
 
     /// Returns an attribute's filter index, or the reason it has none.
     pub fn indexed(&self, attr: AttrId) -> IndexCoverage {
-        match (self.attributes.get(&attr), self.column(attr)) {
+        match (
+            self.indexes.get::<Arc<AttributeIndex>>(attr),
+            self.column(attr),
+        ) {
             (Some(index), _) => IndexCoverage::By(Arc::clone(index)),
             (None, Some(column)) if column.nulls < u64::from(self.rows) => IndexCoverage::Not,
             (None, _) => IndexCoverage::Absent,
@@ -352,12 +289,12 @@ impl Footer {
 
     /// The inverted index of a sparse vector attribute, if the segment has one.
     pub fn sparse(&self, attr: AttrId) -> Option<&Arc<SparseIndex>> {
-        self.sparse.get(&attr)
+        self.indexes.get(attr)
     }
 
     /// The text index of an attribute, if the segment has one.
     pub fn text(&self, attr: AttrId) -> Option<&Arc<TextIndex>> {
-        self.texts.get(&attr)
+        self.indexes.get(attr)
     }
 
     /// Whether an id may be in the segment; there are no false negatives.
@@ -432,33 +369,13 @@ impl Footer {
                 .max(self.parquet_part_bytes)
             + (self.parquet_sums.sums().len() + self.index_sums.sums().len()) * 4
             + self.ids.memory_bytes()
-            + self
-                .sign_lists
-                .values()
-                .map(|list| list.memory_bytes())
-                .sum::<usize>()
-            + self
-                .tenant_codes
-                .values()
-                .map(|codes| codes.memory_bytes())
-                .sum::<usize>()
-            + self
-                .vectors
-                .iter()
-                .map(VectorPages::memory_bytes)
-                .sum::<usize>()
-            + self
-                .attributes
-                .values()
-                .map(|index| index.memory_bytes())
-                .sum::<usize>()
-            + self
-                .sparse
-                .values()
-                .map(|index| index.memory_bytes())
-                .sum::<usize>()
+            + self.indexes.memory_bytes()
             + self.columns.len() * (size_of::<Column>() + 256)
             + self.stats.attributes.len() * 256
+    }
+
+    pub(super) fn indexes(&self) -> &Indexes {
+        &self.indexes
     }
 
     pub(super) fn parquet(&self) -> &ArrowReaderMetadata {

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use super::clusters::is_indexed;
 use super::footer::Footer;
-use super::head::names;
-use super::metadata;
+use super::region::Region;
 use super::signs::has_sign_list;
+use super::{indexes, metadata};
 use crate::lsm::Segment;
 use crate::types::{
     AttrId, AttributeSchema, AttributeType, Bound, DistanceMetric, IdKind, NamespaceSchema,
@@ -27,35 +27,6 @@ const SPARSE_WEIGHT: f64 = 3.0;
 const POSITIONS_SHARE: f64 = 0.5;
 /// The share of that rest which the dictionary takes.
 const DICTIONARY_SHARE: f64 = 0.2;
-
-/// A kind of data in a segment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Region {
-    /// A Parquet column; `None` for the ids.
-    Column(Option<AttrId>),
-    /// The id blocks.
-    Ids,
-    /// The checksums of single vectors.
-    Checksums(AttrId),
-    /// The scan codes of all clusters.
-    ScanCodes(AttrId),
-    /// The row codes of all clusters.
-    RowCodes(AttrId),
-    /// The signs in the order of the rows, with their centroids.
-    Signs(AttrId),
-    /// The positions of a text index.
-    Positions(AttrId),
-    /// The posting lists of a text index.
-    Postings(AttrId),
-    /// The term dictionary of a text index.
-    Terms(AttrId),
-    /// The field lengths of a text index.
-    Lengths(AttrId),
-    /// The index of a filterable attribute or of sparse vectors.
-    Index(AttrId),
-    /// The centroids of a vector index.
-    Centroids(AttrId),
-}
 
 /// The byte ranges of a segment's regions. A column has one for each row group.
 #[derive(Debug, Clone, Default)]
@@ -87,7 +58,7 @@ impl Layout {
             .map(|(attr, root)| (Region::Column(attr), metadata::chunks(parquet, root)));
         let mut regions: BTreeMap<Region, Vec<Range<u64>>> = columns.collect();
         for (name, (start, end)) in footer.sections() {
-            let Some(region) = parse_region(name) else {
+            let Some(region) = indexes::region_of(name) else {
                 continue;
             };
             // The parts of an attribute's index are adjacent.
@@ -287,30 +258,4 @@ fn lay_out(
         regions.entry(*region).or_default().push(start..end);
         start = end;
     }
-}
-
-fn parse_region(section: &str) -> Option<Region> {
-    let parse_attr = |prefix: &str| {
-        let suffix = section.strip_prefix(prefix)?;
-        Some(AttrId(suffix.split('.').next()?.parse().ok()?))
-    };
-    let text_region = |attr| match section.rsplit('.').next() {
-        Some("dictionary") => Region::Terms(attr),
-        Some("positions" | "offsets") => Region::Positions(attr),
-        Some("lengths") => Region::Lengths(attr),
-        _ => Region::Postings(attr),
-    };
-    let kinds: [(&str, &dyn Fn(AttrId) -> Region); 7] = [
-        (names::CHECKS, &Region::Checksums),
-        (names::SCAN_CODES, &Region::ScanCodes),
-        (names::ROW_CODES, &Region::RowCodes),
-        (names::SIGN_CODES, &Region::Signs),
-        (names::CLUSTERS, &Region::Centroids),
-        (names::ATTRIBUTE, &Region::Index),
-        (names::TEXT, &text_region),
-    ];
-    let attr_region = kinds
-        .into_iter()
-        .find_map(|(prefix, region)| parse_attr(prefix).map(region));
-    attr_region.or((section == names::IDS).then_some(Region::Ids))
 }

@@ -4,7 +4,7 @@
 //! everywhere. This module does no IO: callers fetch the requested ranges, verify them against the footer's checksums, and pass
 //! them in.
 //!
-//! Must not know: IO, caches, which rows are deleted. Read `footer.rs` first, then `seal.rs`; the page is
+//! Must not know: IO, caches, which rows are deleted. Read `footer.rs` first, then `seal.rs` and `indexes/`; the page is
 //! `docs/format/segment.md`.
 
 mod check;
@@ -13,9 +13,11 @@ pub mod columns;
 mod dialect;
 mod executor;
 mod footer;
+mod footer_draft;
 mod head;
 mod id_filter;
 mod ids;
+mod indexes;
 mod kinds;
 mod layout;
 mod merge;
@@ -23,7 +25,9 @@ mod metadata;
 mod parquet;
 mod parts;
 mod point;
+mod read_back;
 mod readability;
+mod region;
 mod reindex;
 mod row_groups;
 mod schedule;
@@ -50,9 +54,10 @@ pub use footer::Footer;
 pub use head::{Column, RowOrder};
 pub use id_filter::{IdFilter, id_filter_lead};
 pub use ids::{ID_BLOCK_BYTES_MAX, IdBlock, IdRead, RowIdRead};
-pub use layout::{Layout, Region};
+pub use layout::Layout;
 pub use merge::{MergePart, MergeSource, plan_merge};
 pub use point::{PageValues, PointRead, PointRows};
+pub use region::Region;
 pub use reindex::{RebuiltIndex, reindex, verify_object};
 pub use schedule::Schedule;
 pub use seal::{SealedSegment, SegmentDraft, object_ref, seal, seal_with_clusters};

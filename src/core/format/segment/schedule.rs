@@ -6,7 +6,7 @@
 use arrow_array::RecordBatch;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::footer::FooterDraft;
+use super::footer_draft::FooterDraft;
 use crate::error::{Error, Result};
 use crate::format::frame::corrupt;
 use crate::format::json;

@@ -1,33 +1,28 @@
 //! Sealing: encodes rows as the two files of a segment and verifies both by reading them back.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use arrow_array::{Array, RecordBatch};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::clusters::{self, SharedClusters};
+use super::clusters::{self, Codes, SharedClusters};
 use super::dialect::Dialect;
 use super::executor::{InlineExecutor, PairExecutor, join};
-use super::footer::FooterDraft;
-use super::head::{ColumnHead, Head, RowOrder, names, section_name, text_section_name};
+use super::footer::Footer;
+use super::footer_draft::FooterDraft;
+use super::head::{ColumnHead, Head, RowOrder, names};
 use super::id_filter::IdFilter;
+use super::indexes::{self, IndexDraft, SealedRows};
+use super::read_back::{PLACEHOLDER_KEY, slice_file};
 use super::sums::{BlockSums, SUM_BLOCK_BYTES};
-use super::vectors::{Page, VectorPages};
-use super::verify::{PLACEHOLDER_KEY, TextSums, mismatch, slice_file, verify, verify_documents};
-use super::{ids, metadata, parquet, schedule, sort, stats, tenants};
+use super::verify::verify_documents;
+use super::{ids, metadata, parquet, schedule, sort, stats};
 use crate::error::{Error, Result};
-use crate::index::{self, TextSection};
 use crate::rows::{self, layout};
-use crate::text::Analyzer;
 use crate::types::{
-    Analysis, AttrId, AttributeSchema, AttributeType, FooterRef, IdKind, NamespaceSchema,
-    ObjectRef, Stats, TextIndexes, VectorElement, WalSeq, limits,
+    AttrId, FooterRef, IdKind, NamespaceSchema, ObjectRef, Stats, TextIndexes, WalSeq, limits,
 };
-
-/// The indexes of vector attributes.
-type Codes = BTreeMap<AttrId, clusters::Sections>;
 
 /// Minimum bytes prefetched with the footer, file size permitting. Transferring them takes about as long as one more request.
 const LEAD_BYTES_MIN: usize = 1 << 20;
@@ -185,7 +180,7 @@ pub(super) fn derive(
     head: Head,
     chunks: &[RecordBatch],
     schema: &NamespaceSchema,
-    mut codes: Codes,
+    codes: Codes,
 ) -> Result<IndexFile> {
     let (rows, kind) = (head.rows, head.id_kind);
     let logical_bytes = head.logical_bytes;
@@ -216,53 +211,20 @@ pub(super) fn derive(
         schedule::append(&mut draft, &mut index, chunks, attr)?;
     }
     let stats = draft.head.stats.clone();
-    let mut clusters = Vec::new();
-    for (_, attribute) in schema.vectors() {
-        if let AttributeType::Vector { dims, element } = attribute.kind {
-            let shape = (dims, element);
-            add_vectors(&mut draft, &mut index, file, chunks, (attribute.id, shape))?;
-            if let Some(codes) = codes.remove(&attribute.id) {
-                clusters.extend(add_codes(&mut draft, &mut index, attribute.id, codes));
-                if let Some((tenant, metric)) =
-                    schema.tenant().zip(schema.index_metric(attribute.id))
-                {
-                    let (codes, directory) = tenants::build(chunks, attribute.id, tenant, metric);
-                    let name = |prefix| format!("{prefix}{}", attribute.id.0);
-                    draft.section(name(names::TENANT_CODES), &mut index, &codes);
-                    draft.part(name(names::TENANTS), &directory);
-                }
-            }
-        }
-    }
-    // The start of the sections that searches read first: terms, attribute indexes and vector clusters.
-    let mut terms_start = index.len();
-    let mut text_sums = BTreeMap::new();
-    for (attr, text) in schema.texts() {
-        if has_values(&draft.head, attr) {
-            let sums;
-            (terms_start, sums) = add_text(&mut draft, &mut index, chunks, (attr, &text.analysis))?;
-            text_sums.insert(attr, sums);
-        }
-    }
-    let attributes_start = index.len();
-    let mut unindexed_attrs = Vec::new();
-    for (_, attribute) in layout::attributes_in_order(schema) {
-        if !has_values(&draft.head, attribute.id) {
-            continue;
-        }
-        let is_indexable = is_indexable(attribute.kind);
-        if attribute.kind.is_sparse() || (is_indexable && attribute.filterable) {
-            add_attribute(&mut draft, &mut index, chunks, attribute)?;
-        } else if is_indexable && attribute.id != AttrId::SEQ {
-            unindexed_attrs.push(attribute.id);
-        }
-    }
-    let lead = add_lead(
-        &mut draft,
-        &mut index,
-        [terms_start, attributes_start],
-        clusters,
-    );
+    let rows_to_index = SealedRows {
+        chunks,
+        schema,
+        parquet: file,
+    };
+    let mut indexes_draft = IndexDraft::new(rows_to_index, &mut draft, &mut index, codes);
+    let lead_starts = indexes::build(&mut indexes_draft)?;
+    let IndexDraft {
+        lead_sections,
+        text_sums,
+        unindexed,
+        ..
+    } = indexes_draft;
+    let lead = add_lead(&mut draft, &mut index, lead_starts, lead_sections);
     let lead = lead + add_id_filter(&mut draft, &mut index, (&id_filter, id_filter_position));
     draft.part(
         names::INDEX_SUMS.to_owned(),
@@ -272,14 +234,16 @@ pub(super) fn derive(
     footer_ref.lead = lead as u64;
     index.extend_from_slice(&footer);
     let index = Bytes::from(index);
-    verify(&index, chunks, &footer_ref, (schema, &text_sums))?;
+    let footer = slice_file(&index, footer_ref.offset..index.len() as u64)?;
+    let footer = Footer::open(PLACEHOLDER_KEY, &footer_ref, footer)?;
+    footer.indexes().verify(rows_to_index, &index, &text_sums)?;
     Ok(IndexFile {
         index,
         footer: footer_ref,
         rows,
         logical_bytes,
         stats,
-        unindexed: unindexed_attrs,
+        unindexed,
         texts: TextIndexes::of(schema),
     })
 }
@@ -311,23 +275,6 @@ pub(super) fn build_head(
     })
 }
 
-fn has_values(head: &Head, attr: AttrId) -> bool {
-    let column = head.columns.get(&attr);
-    column.is_some_and(|column| column.nulls < head.rows)
-}
-
-/// Whether a type supports a filter index. Lists that have always been empty have no type yet.
-fn is_indexable(kind: AttributeType) -> bool {
-    match kind {
-        AttributeType::Scalar(_) | AttributeType::Array(_) => true,
-        AttributeType::ArrayUnknown
-        | AttributeType::Bytes
-        | AttributeType::Sparse
-        | AttributeType::SparseF32
-        | AttributeType::Vector { .. } => false,
-    }
-}
-
 fn column_heads(chunks: &[RecordBatch], schema: &NamespaceSchema) -> BTreeMap<AttrId, ColumnHead> {
     let attributes = layout::attributes_in_order(schema).into_iter();
     attributes
@@ -342,67 +289,6 @@ fn column_heads(chunks: &[RecordBatch], schema: &NamespaceSchema) -> BTreeMap<At
             (attribute.id, head)
         })
         .collect()
-}
-
-/// Locates and verifies a vector column's values in the written file, and adds their page directory and checksums.
-fn add_vectors(
-    draft: &mut FooterDraft,
-    index: &mut Vec<u8>,
-    file: &Bytes,
-    chunks: &[RecordBatch],
-    (attr, shape): (AttrId, (u32, VectorElement)),
-) -> Result<()> {
-    let parquet_metadata = metadata::decode(PLACEHOLDER_KEY, file.len() as u64, file.clone())?;
-    let root = draft.head.columns.range(..attr).count() + 1;
-    let extents = metadata::pages(PLACEHOLDER_KEY, parquet_metadata.metadata(), attr, root)?;
-    let mut vectors = chunks.iter().flat_map(|chunk| vector_bytes(chunk, attr));
-    let mut validity = vec![0_u64; draft.head.rows.div_ceil(64) as usize];
-    let (mut pages, mut value, mut checks) = (Vec::new(), 0_u32, Vec::new());
-    let mut expected_bytes: Vec<u8> = Vec::new();
-    for extent in extents {
-        expected_bytes.clear();
-        let first_value = value;
-        for row in extent.rows.clone() {
-            let vector = vectors.next().ok_or_else(|| mismatch("pages of vectors"))?;
-            let Some(vector) = vector else {
-                continue;
-            };
-            let start = expected_bytes.len();
-            expected_bytes.extend_from_slice(&vector);
-            let bytes = expected_bytes.get(start..).unwrap_or_default();
-            checks.extend_from_slice(&crc32c::crc32c(bytes).to_le_bytes());
-            if let Some(word) = validity.get_mut((row / 64) as usize) {
-                *word |= 1 << (row % 64);
-            }
-            value += 1;
-        }
-        let values_offset = extent.end.saturating_sub(expected_bytes.len() as u64);
-        if slice_file(file, values_offset..extent.end)? != expected_bytes {
-            return Err(mismatch("bytes of vectors"));
-        }
-        pages.push(Page {
-            first_row: extent.rows.start,
-            first_value,
-            values_offset,
-        });
-    }
-    if vectors.next().is_some() {
-        return Err(mismatch("pages of vectors"));
-    }
-    let start = index.len() as u64;
-    index.extend_from_slice(&checks);
-    let checks = start..index.len() as u64;
-    let rows = draft.head.rows as u32;
-    let validity = (value != rows).then_some(validity);
-    let pages = VectorPages::new(attr, shape, rows, pages, validity, checks);
-    let span = (pages.checks().start, pages.checks().end);
-    let name = format!("{}{}", names::CHECKS, attr.0);
-    draft.head.sections.insert(name, span);
-    draft.part(format!("{}{}", names::PAGES, attr.0), &pages.encode_pages());
-    if let Some(validity) = pages.encode_present() {
-        draft.part(format!("{}{}", names::PRESENT, attr.0), &validity);
-    }
-    Ok(())
 }
 
 /// Appends the cluster sections, which every vector search reads first, next to the footer. Returns the bytes to prefetch with
@@ -438,91 +324,4 @@ fn add_id_filter(
     draft.insert_part(name(), position, &IdFilter::open().encode());
     draft.section(name(), index, filter);
     filter.len()
-}
-
-/// Appends the codes of a vector attribute and returns its cluster section, to be appended later.
-fn add_codes(
-    draft: &mut FooterDraft,
-    index: &mut Vec<u8>,
-    attr: AttrId,
-    codes: clusters::Sections,
-) -> Option<(String, Vec<u8>)> {
-    let mut clusters = None;
-    for (name, bytes) in codes {
-        let section = format!("{name}{}", attr.0);
-        match name {
-            names::CLUSTERS => clusters = Some((section, bytes)),
-            names::SIGNS => draft.part(section, &bytes),
-            _ => draft.section(section, index, &bytes),
-        }
-    }
-    clusters
-}
-
-/// Appends the index of a filterable or sparse vector attribute.
-fn add_attribute(
-    draft: &mut FooterDraft,
-    index: &mut Vec<u8>,
-    chunks: &[RecordBatch],
-    attribute: &AttributeSchema,
-) -> Result<()> {
-    let attr = attribute.id;
-    let start = index.len() as u64;
-    let index_draft = match attribute.kind {
-        kind if kind.is_sparse() => {
-            let index_draft =
-                index::build_sparse(chunks, attr, rows::sparse::Width::of(kind), start)?;
-            index_draft.map(|index_draft| (index_draft.sections, index_draft.index.encode()))
-        }
-        kind => {
-            let index_draft = index::build(chunks, attr, kind, start)?;
-            index_draft.map(|index_draft| (index_draft.sections, index_draft.index.encode()))
-        }
-    };
-    let Some((sections, directory)) = index_draft else {
-        return Ok(());
-    };
-    for (section, bytes) in sections {
-        draft.section(section_name(attr, section), index, &bytes);
-    }
-    let name = format!("{}{}", names::ATTRIBUTE, attr.0);
-    draft.part(name, &directory);
-    Ok(())
-}
-
-/// Appends the text index of an attribute; returns the end offset of its posting lists, and its checksums.
-fn add_text(
-    draft: &mut FooterDraft,
-    index: &mut Vec<u8>,
-    chunks: &[RecordBatch],
-    (attr, analysis): (AttrId, &Analysis),
-) -> Result<(usize, TextSums)> {
-    let mut analyzer = Analyzer::new(analysis);
-    let index_draft = index::build_text(chunks, attr, index.len() as u64, |texts, on_token| {
-        analyzer.tokenize(texts, on_token);
-    })?;
-    let mut lists_end = index.len();
-    for (section, bytes) in index_draft.sections {
-        draft.section(text_section_name(attr, section), index, &bytes);
-        if section == TextSection::Lists {
-            lists_end = index.len();
-        }
-    }
-    draft.part(
-        format!("{}{}", names::TEXT, attr.0),
-        &index_draft.index.encode(),
-    );
-    Ok((lists_end, (index_draft.sums, index_draft.position_sum)))
-}
-
-/// The bytes of the vectors of a chunk, row by row; `None` for a row without one.
-fn vector_bytes(chunk: &RecordBatch, attr: AttrId) -> impl Iterator<Item = Option<Cow<'_, [u8]>>> {
-    let nulls = rows::vector_nulls(chunk, attr);
-    let vectors = rows::vectors(chunk, attr).into_iter();
-    vectors.flat_map(move |vectors| {
-        (0..vectors.len()).map(move |row| {
-            let has_vector = nulls.is_none_or(|nulls| nulls.is_valid(row));
-            has_vector.then(|| vectors.bytes(row..row + 1))
-        })
-    })
 }

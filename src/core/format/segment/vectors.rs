@@ -71,11 +71,6 @@ impl VectorPages {
         }
     }
 
-    /// The attribute.
-    pub fn attr(&self) -> AttrId {
-        self.attr
-    }
-
     /// Dimensions of a vector.
     pub fn dims(&self) -> u32 {
         self.dims
@@ -190,10 +185,6 @@ impl VectorPages {
         let page_index =
             (start + self.pages.get(start..end)?.partition_point(is_reached)).checked_sub(1)?;
         Some((*self.pages.get(page_index)?, page_index))
-    }
-
-    pub(super) fn checks(&self) -> &Range<u64> {
-        &self.checks
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

@@ -7,7 +7,6 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::error::Result;
 use crate::fleet::{STRIPE_ROWS, stripe_key};
-use crate::lsm::Segment;
 use crate::namespace::view::View;
 use crate::peers::Shards;
 use crate::segment::{
@@ -96,7 +95,12 @@ impl WarmupPlan {
             }
             let index_part = |range| (reader.clone(), SegmentFile::Index, range);
             let mut start = 0;
-            for codes in superseded_codes(reader, segment).await? {
+            // From the current state, since the reader may be older than the index.
+            let is_covered = |attr| {
+                let mut indexes = segment.vector_indexes.iter();
+                indexes.any(|indexed| indexed.index.attribute == attr)
+            };
+            for codes in reader.footer().await?.seldom_read_ranges(is_covered) {
                 plan.add(index_part(start..codes.start));
                 start = codes.end;
                 spare_codes.push(index_part(codes));
@@ -166,22 +170,6 @@ impl WarmupPlan {
                 .push((reader.clone(), file, start..end.min(start + PART_BYTES)));
         }
     }
-}
-
-/// The ascending ranges of a segment's own codes that only narrow filters read: its signs, and the rest if a vector index covers its rows.
-/// `segment` is of the current state, since the reader may be older than the index.
-async fn superseded_codes(reader: &SegmentReader, segment: &Segment) -> Result<Vec<Range<u64>>> {
-    let footer = reader.footer().await?;
-    let indexes = segment.vector_indexes.iter();
-    let sign_lists = footer.sign_lists().values();
-    let mut ranges: Vec<Range<u64>> = indexes
-        .filter_map(|indexed| footer.vector_index(indexed.index.attribute))
-        .flat_map(|sections| [sections.scan_codes, sections.row_codes])
-        .chain(sign_lists.map(|list| list.centroids.start..list.codes.end))
-        .collect();
-    ranges.sort_by_key(|range| range.start);
-    ranges.dedup();
-    Ok(ranges)
 }
 
 /// The full vectors of a segment that this server reranks.

@@ -56,7 +56,7 @@ impl CodeBatch {
         attribute: AttrId,
         mask: &RowMask,
     ) -> Option<Vec<Self>> {
-        let list = footer.sign_lists().get(&attribute)?;
+        let list = footer.sign_list(attribute)?;
         let pages = footer.vector_pages(attribute)?;
         let piece_codes = list.piece_codes();
         let mut batches = Vec::new();

@@ -156,7 +156,7 @@ impl<'a> NearestSearch<'a> {
                     openings.push(async {
                         let footer = reader.footer_alone().await?;
                         // Signs come with centroids of their own.
-                        match footer.sign_lists().contains_key(&nearest.attribute) {
+                        match footer.sign_list(nearest.attribute).is_some() {
                             true => Ok(None),
                             false => reader.clusters(nearest.attribute, nearest.metric).await,
                         }

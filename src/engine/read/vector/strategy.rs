@@ -144,7 +144,7 @@ impl Strategy {
         let segment = search
             .is_narrow_and_cold(n_rows)
             .then(|| reader.cached())??;
-        let list = segment.footer().sign_lists().get(&attribute)?;
+        let list = segment.footer().sign_list(attribute)?;
         Self::without_clusters(n_rows, list.codes.end - list.centroids.start, search)
     }
 

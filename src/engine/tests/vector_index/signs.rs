@@ -55,7 +55,9 @@ async fn narrow_filter_on_a_remote_store_scores_signs_and_survives_their_damage(
     write(&writer, delete(&Vec::from_iter((7..7_000).step_by(100)))).await;
     let reader = view(&writer).await.segments[0].clone();
     let footer = reader.footer().await.expect("a footer");
-    let list = footer.sign_lists().values().next().expect("a list");
+    let mut columns = footer.columns().iter();
+    let list = columns.find_map(|column| footer.sign_list(column.attr));
+    let list = list.expect("a list");
     writer.finish().await;
 
     let engine = remote_server(&bucket);
