@@ -165,6 +165,7 @@ pub(crate) fn is_passed_over_while_cold(reader: &VectorIndexReader, n_matches: u
         && n_matches <= SCANNED_MATCHES_MAX
         && reader.scan_code_bytes() <= SCANNED_BYTES_MAX
         && reader.is_cold()
+        && !reader.is_cheaper_than_segments(n_matches)
 }
 
 /// The bytes of indexes before a segment's footer and its id filter.

@@ -34,7 +34,7 @@ pub use select::FilterResult;
 pub use text::{TermTest, TextQuery, is_indexed_token_leaf};
 pub use vector_index::{
     Addresses, IndexStorage, IndexedSegment, Leaves, MemberRows, OpenVectorIndex, ResidentLeaves,
-    VectorIndexReader,
+    VECTOR_READ_BYTES, VectorIndexReader,
 };
 pub use vectors::{RowVectors, VECTOR_WINDOW_BYTES, VectorPiece};
 pub use warm::SegmentFile;

@@ -27,13 +27,20 @@ pub(super) struct FilterWatch {
 }
 
 impl FilterWatch {
-    /// Starts a watch; `None` if so many rows match that scoring each would cost more than probing most leaves.
+    /// Starts a watch; `None` if so many rows match that scoring each would cost more than probing most leaves, or if their segments have
+    /// no codes to score.
     pub(super) fn new(probes: &[IndexProbe<'_>]) -> Option<Self> {
         let live_rows = |probe: &IndexProbe<'_>| probe.reader.index().live_rows;
         let matches = |probe: &IndexProbe<'_>| (probe.selectivity * live_rows(probe) as f32) as u64;
         let n_matches: u64 = probes.iter().map(matches).sum();
         let n_rows = probes.iter().map(live_rows).sum();
-        (n_matches * (SCANNED_SELECTIVITY_DIVISOR as u64) < n_rows).then_some(Self {
+        let is_narrow = n_matches * (SCANNED_SELECTIVITY_DIVISOR as u64) < n_rows;
+        let is_needed = |probe: &IndexProbe<'_>| {
+            probe
+                .reader
+                .is_cheaper_than_segments(matches(probe) as usize)
+        };
+        (is_narrow && !probes.iter().any(is_needed)).then_some(Self {
             n_matches,
             n_tested: 0,
             n_near_matches: 0,

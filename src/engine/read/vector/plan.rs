@@ -175,8 +175,10 @@ impl<'a> VectorPlanner<'a> {
                 .iter()
                 .map(|&(position, n_rows)| matches[position].among(n_rows));
             let n_matches: usize = n_matches.sum();
+            let is_narrow =
+                (n_matches as u64) < reader.index().live_rows / PROBED_SELECTIVITY_DIVISOR;
             if !codes_spare_reads(n_matches, self.k)
-                || (n_matches as u64) < reader.index().live_rows / PROBED_SELECTIVITY_DIVISOR
+                || (is_narrow && !reader.is_cheaper_than_segments(n_matches))
             {
                 continue;
             }

@@ -3,7 +3,7 @@
 use super::inputs::ROWS_LOOKED_UP_MAX;
 use crate::format::segment::VectorClusters;
 use crate::namespace::{SCANNED_BYTES_MAX, SCANNED_SELECTIVITY_DIVISOR};
-use crate::segment::SegmentReader;
+use crate::segment::{SegmentReader, VECTOR_READ_BYTES};
 use crate::store::StoreKind;
 use crate::types::AttrId;
 use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
@@ -14,8 +14,6 @@ const CODED_MATCHES_PER_RESULT: usize = 4;
 pub(super) const PROBE_BYTES_FACTOR: usize = 4;
 /// The cost of a request to a remote store, in bytes.
 const REQUEST_BYTES: u64 = 64 << 10;
-/// The cost of reading one vector by itself from a disk, in bytes of codes that could be read instead.
-pub(super) const VECTOR_READ_BYTES: u64 = 16 << 10;
 /// The size of a segment's codes from which the first search beside a vector index gains by skipping the finer ones.
 const SKIPPED_CODES_BYTES_MIN: u64 = 4 << 20;
 

@@ -17,7 +17,7 @@ use self::leaves::{LeafFiles, cached_file, leaf_read_rule};
 use super::load_trigger::{DueLoad, LoadTrigger};
 use super::reader::{SegmentReader, missing};
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::format::segment::verify_object;
+use crate::format::segment::{is_indexed, verify_object};
 use crate::format::vector_index::{LeafLocation, decode_row_map};
 use crate::lsm::{IndexedRows, RowNumbers, Segment, State, VectorIndex};
 use crate::runtime::ComputePool;
@@ -31,6 +31,8 @@ pub use self::leaves::{Leaves, ResidentLeaves};
 
 /// The most bytes of leaves that another server may ask for at once.
 const LOCATED_BYTES_MAX: u64 = 64 << 20;
+/// The cost of reading one vector by itself from a disk, in bytes of codes that could be read instead.
+pub const VECTOR_READ_BYTES: u64 = 16 << 10;
 /// Bytes of a scan code beside its signs: factors, the row number and padding.
 const SCAN_CODE_EXTRA_BYTES: u64 = 16;
 
@@ -261,6 +263,18 @@ impl VectorIndexReader {
     /// Estimates the size of the scan codes that its segments have for its rows.
     pub fn scan_code_bytes(&self) -> u64 {
         self.0.index.live_rows * (self.0.dims as u64 / 8 + SCAN_CODE_EXTRA_BYTES)
+    }
+
+    /// Whether scanning all leaves is cheaper than searching its segments for `n_matches`. Those that are too small for codes of their
+    /// own would read the vector of each match, unless all their vectors fit in memory.
+    pub fn is_cheaper_than_segments(&self, n_matches: usize) -> bool {
+        let vector_bytes = self.0.dims * size_of::<f32>();
+        let members = self.members().iter();
+        let small_members = members.filter(|member| !is_indexed(member.n_rows, vector_bytes));
+        let n_rows: u64 = small_members.map(|member| member.indexed.rows).sum();
+        let n_reads = n_matches as u64 * n_rows / self.index().live_rows.max(1);
+        n_rows * vector_bytes as u64 > self.0.storage.cache.codes_room_bytes()
+            && n_reads * VECTOR_READ_BYTES > self.leaf_bytes()
     }
 
     /// Whether an error reports one of its files as corrupt or missing.

@@ -294,3 +294,35 @@ async fn warm_up_makes_leaves_resident_if_they_fit_and_changes_no_result() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn narrow_filter_probes_the_index_if_its_segments_have_no_codes_and_exceed_the_memory() {
+    let bucket = memory();
+    indexed(&bucket, 9_000).await.finish().await;
+    for (cache_bytes, is_probed) in [(64 << 20, false), (1 << 20, true)] {
+        let options = EngineOptions {
+            cache_bytes,
+            ..manual()
+        };
+        let engine = server(&bucket, 2, options);
+        let spread = json!(["year", "Eq", 3]);
+        let far_from_most = json!(["And", [["clump", "Eq", 1], ["year", "Lt", 40]]]);
+        let request = QueryRequest {
+            explain: true,
+            ..QueryRequest::from(nearest(&vector(0, 1), false, &parse_filter(&spread)))
+        };
+        let plan = engine.query(&name(), &request).await.expect("a plan");
+        let plan = format!("{:?}", plan.found);
+        assert_eq!(
+            plan.contains("found in the vector index"),
+            is_probed,
+            "{plan}"
+        );
+        for filter in [spread, far_from_most] {
+            let case = format!("{cache_bytes} bytes: {filter}");
+            assert_matches_exact_in(&engine, &name(), &parse_filter(&filter), K as u64, &case)
+                .await;
+        }
+        engine.finish().await;
+    }
+}
