@@ -92,8 +92,9 @@ def memory_limits(figures: Figures) -> list[str]:
     lines = []
     for one in (memory.Outcome(**one) for one in figures.part("service-limits", [])):
         counts = [one.limit_mib, one.peak_mib, one.written_rows + one.loaded_rows, one.n_lost_rows]
-        lines.append([*(f"{count:,.0f}" for count in counts), ms(one.p50_ms), ms(one.p99_ms), str(one.n_failed)])
-    head = ["limit, MiB", "peak memory, MiB", "rows written", "acknowledged rows lost"]
+        queries = [ms(one.p50_ms), ms(one.p99_ms), str(one.n_failed)]
+        lines.append([*(f"{count:,.0f}" for count in counts), f"{one.longest_write_seconds:.1f}", *queries])
+    head = ["limit, MiB", "peak memory, MiB", "rows written", "acknowledged rows lost", "longest write, s"]
     head += ["small queries: p50, ms", "p99, ms", "failed"]
     return [f"{figures.sizes.limit_seconds} seconds under each limit:", table(head, lines)] if lines else []
 

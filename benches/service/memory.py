@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import json
-import math
 import sys
 import time
 from collections.abc import Callable, Iterable
@@ -43,7 +42,7 @@ class Outcome:
     n_waits: int
     n_lost_rows: int
     # With its retries.
-    longest_write_seconds: float = math.nan
+    longest_write_seconds: float
 
 
 @dataclass(frozen=True)
