@@ -11,6 +11,7 @@ use super::plan::{Choice, Plan};
 use super::postgres::{
     Cell, Charset, Column, Table, UNDECODABLE, quote_name, quote_value, unconverted, with_role_path,
 };
+use super::renames::{ID, NumberedName};
 use super::values::{Conversion, Element, Kind, Loss, quote};
 use crate::error::{Error, Result};
 use crate::types::limits::ID_BYTES_MAX;
@@ -128,6 +129,17 @@ fn shorten(text: &str) -> String {
 impl ColumnMap {
     pub(super) fn column_of(&self, attribute: &Attribute) -> &Column {
         &self.columns[attribute.column]
+    }
+
+    /// The name under which each column is stored.
+    pub(super) fn numbered_names(&self) -> Vec<NumberedName<'_>> {
+        let key = self.columns.iter().take(self.n_key_columns);
+        let others = self.attributes.iter();
+        let others = others.filter(|attribute| attribute.column >= self.n_key_columns);
+        let others = others.map(|attribute| (self.column_of(attribute).number, &*attribute.name));
+        key.map(|column| (column.number, ID))
+            .chain(others)
+            .collect()
     }
 
     /// Errors: `InvalidRequest` for flags that do not fit the table.

@@ -7,7 +7,7 @@ use super::cursor::{Cursor, State};
 use super::follower::Follower;
 use super::guard::{giving_way, install_trigger};
 use super::postgres::{Database, Snapshot};
-use super::renames::{ColumnNames, NumberedName};
+use super::renames::ColumnNames;
 use super::replica::{Replica, Replicas};
 use super::session::{Session, Source, discard_unserved, observe, observing_slot};
 use super::{options, refusal, settings};
@@ -19,49 +19,58 @@ use crate::types::Clock;
 const STANDBY_MS: u64 = 500;
 
 impl<'a> Source<'a> {
-    fn numbered_names(&self) -> Vec<NumberedName<'_>> {
-        let columns = self.mapping.columns.iter();
-        Vec::from_iter(columns.map(|column| (column.number, column.name.as_str())))
-    }
-
-    fn new_cursor(&self) -> Cursor {
+    fn new_cursor(&self, earlier: Option<&Cursor>) -> Cursor {
+        let earlier_names = earlier.and_then(|cursor| cursor.column_names.as_ref());
+        let names = self.mapping.numbered_names();
         Cursor {
             database: self.database.address.database.clone(),
             table: self.table.name.clone(),
             shape: self.shape(),
             declarations: Some(options::digests(&self.mapping.creation)),
-            column_names: Some(ColumnNames::new(self.table.id, &self.numbered_names())),
+            column_names: Some(ColumnNames::new(self.table.id, &names, earlier_names)),
             ..Cursor::default()
         }
     }
 
-    /// The reason why a new copy may store values under other names than an old copy, if it may.
-    fn possible_renames(&self, old: &Replica) -> Option<String> {
-        let cursor = old.cursor().unwrap_or_default();
-        // The user has chosen another table for this name.
-        let is_other_table = !cursor.table.is_empty() && cursor.table != self.table.name;
-        let earlier = cursor.column_names;
-        match earlier.and_then(|names| names.renamed(self.table.id, &self.numbered_names())) {
-            Some(names) if names.is_empty() => None,
-            Some(names) => Some(format!(
-                "the values of `{}` have other names in `{}`",
-                names.join("`, `"),
-                old.name()
+    /// The reason why a new copy may store values under other names than an old copy, if it may. Equal names prove nothing without
+    /// the numbers of the columns, since two may have swapped their names.
+    fn possible_renames(&self, old: Option<&Replica>, old_name: &str) -> Option<String> {
+        let unknown = |cause: &str| {
+            Some(format!(
+                "{cause}, so columns may have been renamed since `{old_name}`"
+            ))
+        };
+        let Some(old) = old else {
+            return unknown("the last copy was deleted");
+        };
+        let Some(cursor) = old.cursor() else {
+            return unknown("a restore or an undo has removed the position");
+        };
+        let names = self.mapping.numbered_names();
+        let earlier = cursor.column_names.as_ref();
+        match earlier.map(|earlier| earlier.renamed(self.table.id, &names)) {
+            Some(Some(names)) if names.is_empty() => None,
+            Some(Some(names)) => Some(format!(
+                "the values of `{}` had other names up to `{old_name}`",
+                names.join("`, `")
             )),
-            None if is_other_table => None,
-            // Equal names prove nothing, since two columns may have swapped them.
-            None => Some(format!(
-                "the table was replaced or its position is lost, so columns may have been renamed since `{}`",
-                old.name()
-            )),
+            // The user has chosen another table for this name.
+            _ if !cursor.table.is_empty() && cursor.table != self.table.name => None,
+            Some(None) => unknown("the table was replaced"),
+            None => unknown("the last copy has no record of its columns"),
         }
     }
 
     /// Refuses a new copy after a rename that the user has not accepted. Keys and tokens hide attributes by name, and no server knows
     /// what a token or a later key hides. Errors: `InvalidRequest`; `Unavailable`.
-    async fn check_renames(&mut self, old: &Replica) -> Result<()> {
+    async fn check_renames(&mut self, replicas: &Replicas<'_>) -> Result<()> {
         let follower = self.follower;
-        let old_name = old.name().as_str();
+        let old = replicas.all.last();
+        // The alias outlasts a deleted copy.
+        let Some(old_name) = old.map(Replica::name).or(replicas.served.as_ref()) else {
+            return Ok(());
+        };
+        let old_name = old_name.as_str();
         let accepted = &follower.args.accept_renames;
         if accepted
             .iter()
@@ -69,7 +78,7 @@ impl<'a> Source<'a> {
         {
             return Ok(());
         }
-        let Some(reason) = self.possible_renames(old) else {
+        let Some(reason) = self.possible_renames(old, old_name) else {
             return Ok(());
         };
         // Waiting keeps no log, since the next copy begins with a new slot.
@@ -80,7 +89,7 @@ impl<'a> Source<'a> {
             follower.note_start();
         }
         Err(Error::invalid(format!(
-            "{reason}, and API keys and tokens hide attributes by name: make those that hide an old name hide the new one too, and \
+            "{reason}, and API keys and tokens hide attributes by name: make any that hides an old name hide the new one too, and \
              restart the follower with --accept-renames {old_name}"
         )))
     }
@@ -107,7 +116,9 @@ impl<'a> Source<'a> {
     /// Makes an empty namespace beside the others, and a new slot. The namespace comes first, so that a refusal by the server leaves
     /// nothing in the database.
     async fn begin_copy(mut self, replicas: &mut Replicas<'a>) -> Result<(Session<'a>, Snapshot)> {
-        let (follower, mut cursor) = (self.follower, self.new_cursor());
+        let follower = self.follower;
+        let earlier = replicas.all.last().and_then(Replica::cursor);
+        let mut cursor = self.new_cursor(earlier.as_ref());
         let is_fresh = |replica: &mut Replica| {
             replica.cursor().is_some_and(|stored| {
                 stored.state == State::Preparing && stored.shape.mapping == cursor.shape.mapping
@@ -162,7 +173,7 @@ impl<'a> Source<'a> {
         cursor = Cursor {
             state: State::Copying,
             lsn: snapshot.position,
-            ..self.new_cursor()
+            ..self.new_cursor(earlier.as_ref())
         };
         Ok((
             Session {
@@ -228,7 +239,7 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
             follower.note_start();
             install_trigger(follower).await?;
             let lacks_names = cursor.column_names.is_none();
-            let current = source.new_cursor();
+            let current = source.new_cursor(Some(&cursor));
             let cursor = Cursor {
                 shape: current.shape,
                 declarations: current.declarations,
@@ -250,9 +261,7 @@ pub(super) async fn run(follower: &Follower<'_>) -> Result<()> {
             session
         }
         _ => {
-            if let Some(newest) = replicas.all.last() {
-                Box::pin(source.check_renames(newest)).await?;
-            }
+            Box::pin(source.check_renames(&replicas)).await?;
             if let Some(reason) = obstacle.filter(|_| !replicas.all.is_empty()) {
                 follower.say(format_args!("copying the table again, since {reason}"));
             }

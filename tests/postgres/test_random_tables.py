@@ -47,7 +47,7 @@ class Subject:
         self.parts = {"plain": ["t"], "partitioned": ["t", "low", "rest", "even", "odd"], "inherited": ["t", "child"]}[
             self.layout
         ]
-        self.flags = ["--table=followed.t", f"--namespace={name}"]
+        self.flags = ["--table=followed.t", f"--namespace={name}", "--accept-renames=all"]
         self.follower = None
         self.connection.execute("create schema followed; create schema twin; set lock_timeout = '20s'")
         self.create()

@@ -78,6 +78,45 @@ def test_rename_is_found_after_a_restore_has_removed_the_cursor(rig, migration):
     assert_waits(rig, rig.follow(until="--accept-renames"))
 
 
+def test_deleting_the_copy_does_not_accept_a_rename(rig):
+    rig.sql(TABLE)
+    kill(rig.follow())
+    rig.sql(SWAP)
+    rig.send("DELETE", "/v2/namespaces/items-pg1", {})
+    follower = rig.follow(until="--accept-renames items-pg1")
+    assert rig.get("/v1/namespaces")["namespaces"] == []
+    kill(follower)
+    rig.follow("--accept-renames=items-pg1")
+    assert rig.documents() == {1: {"salary": 2, "level": 5}}
+
+
+def test_flag_that_keeps_an_old_name_needs_no_acceptance_but_its_removal_does(rig):
+    rig.sql(TABLE)
+    kill(rig.follow())
+    rig.sql(RENAME)
+    follower = rig.follow("--rename=pay=salary")
+    assert rig.documents() == {1: {"level": 2, "salary": 5}}
+    kill(follower)
+    assert_waits(rig, rig.follow(until="--accept-renames"), "items-pg2")
+
+
+def test_rename_is_found_after_a_copy_without_the_column(rig):
+    rig.sql(TABLE)
+    kill(rig.follow())
+    rig.sql(RENAME)
+    follower = rig.follow("--columns=level")
+    assert rig.documents() == {1: {"level": 2}}
+    kill(follower)
+    assert_waits(rig, rig.follow(until="--accept-renames"), "items-pg2")
+
+
+def test_column_that_joins_the_key_waits_like_a_renamed_one(rig):
+    rig.sql(TABLE)
+    kill(rig.follow())
+    rig.sql("alter table items drop id, add primary key (salary)")
+    assert_waits(rig, rig.follow(until="--accept-renames"))
+
+
 def remove_column_names(rig):
     position = rig.get("/v2/namespaces/items/metadata")["positions"]["postgres"]
     cursor = json.loads(position["cursor"])
