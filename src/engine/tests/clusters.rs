@@ -360,16 +360,21 @@ async fn write_sheet(engine: &Engine, ids: std::ops::Range<u64>, dims: usize) {
 async fn codes_that_fit_only_one_by_one_are_never_loaded_and_keep_their_recall() {
     const DIMS: usize = 1_024;
     let options = EngineOptions {
-        cache_bytes: 4 << 20,
+        cache_bytes: 8 << 20,
+        vector_index: VectorIndexOptions {
+            min_rows: u64::MAX,
+            ..VectorIndexOptions::default()
+        },
         ..EngineOptions::default()
     };
     let engine = engine_with(memory(), 1, options);
-    write_sheet(&engine, 0..2_100, DIMS).await;
-    write_sheet(&engine, 2_100..4_200, DIMS).await;
+    for start in [0, 2_800, 5_600] {
+        write_sheet(&engine, start..start + 2_800, DIMS).await;
+    }
     let view = view(&engine).await;
     let attribute = view.schema.vectors()[0].1.id;
-    assert_eq!(view.segments.len(), 2);
-    for (year, matching) in [(0, 4_200), (30, 1_050), (38, 210)] {
+    assert_eq!(view.segments.len(), 3);
+    for (year, matching) in [(0, 8_400), (30, 2_100), (38, 420)] {
         let filter = tools::from(year).filter.expect("a filter");
         let vectors = (0..20).map(|id| on_a_sheet(1_000_000 + id, DIMS));
         let recall = recall(&engine, vectors, &filter, matching).await;

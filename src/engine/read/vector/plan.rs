@@ -5,10 +5,11 @@
 //! the leaves would have to be fetched, or if it leads away from the query (`far_filter.rs`).
 
 use super::inputs::NearestQuery;
-use super::strategy::{PROBE_BYTES_FACTOR, codes_spare_reads};
+use super::strategy::{SKIPPED_CODES_BYTES_MIN, codes_spare_reads};
 use crate::namespace::{PROBED_SELECTIVITY_DIVISOR, SCANNED_BYTES_MAX, is_passed_over_while_cold};
 use crate::segment::{OpenVectorIndex, SegmentReader, VectorIndexReader};
 use crate::vector::leaves::Tree;
+use crate::vector::rabitq::{RowCodeBits, scan_bytes};
 
 /// The depth of an index grows with this power of its share of the rows.
 const DEPTH_EXPONENT: f64 = 0.25;
@@ -256,17 +257,19 @@ impl VectorPlan<'_> {
         readers: impl IntoIterator<Item = &'r SegmentReader>,
         nearest: NearestQuery<'_>,
     ) -> Self {
-        let row_bytes = (PROBE_BYTES_FACTOR * nearest.vector.len() / 8) as u64;
+        let padded_dims = nearest.vector.len().next_multiple_of(64);
+        let row_code_bytes = RowCodeBits::Four.row_bytes(padded_dims);
         let leaf_bytes = self.probes.iter().map(|probe| probe.reader.leaf_bytes());
         let mut n_bytes: u64 = leaf_bytes.sum();
         let mut room_bytes = u64::MAX;
         for (reader, access) in readers.into_iter().zip(&self.segments) {
             if access.path == AccessPath::Clusters {
-                n_bytes += reader.segment().rows * row_bytes;
+                let n_rows = reader.segment().rows as usize;
+                n_bytes += (scan_bytes(n_rows, padded_dims) + n_rows * row_code_bytes) as u64;
                 room_bytes = reader.cache().codes_room_bytes();
             }
         }
-        self.lacks_memory = n_bytes > room_bytes;
+        self.lacks_memory = n_bytes > room_bytes.max(SKIPPED_CODES_BYTES_MIN);
         self
     }
 

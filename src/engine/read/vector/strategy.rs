@@ -11,11 +11,11 @@ use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
 /// Codes are worth scoring if the matches are at least this many times the wanted rows.
 const CODED_MATCHES_PER_RESULT: usize = 4;
 /// Probing a cluster fetches its row codes too, and so this many times the bytes.
-pub(super) const PROBE_BYTES_FACTOR: usize = 4;
+const PROBE_BYTES_FACTOR: usize = 4;
 /// The cost of a request to a remote store, in bytes.
 const REQUEST_BYTES: u64 = 64 << 10;
-/// The size of a segment's codes from which the first search beside a vector index gains by skipping the finer ones.
-const SKIPPED_CODES_BYTES_MIN: u64 = 4 << 20;
+/// The size of codes from which skipping the finer ones saves more than the further candidates cost.
+pub(super) const SKIPPED_CODES_BYTES_MIN: u64 = 4 << 20;
 
 /// The strategy for finding the nearest matching rows in one clustered segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
