@@ -131,15 +131,19 @@ impl ColumnMap {
         &self.columns[attribute.column]
     }
 
-    /// The name under which each column is stored.
+    /// The name under which each column is stored. A column of the key that has an attribute keeps that name, since an id shows only
+    /// the start of a long value. The name is then quoted, so that joining the key counts as a rename.
     pub(super) fn numbered_names(&self) -> Vec<NumberedName<'_>> {
-        let key = self.columns.iter().take(self.n_key_columns);
-        let others = self.attributes.iter();
-        let others = others.filter(|attribute| attribute.column >= self.n_key_columns);
-        let others = others.map(|attribute| (self.column_of(attribute).number, &*attribute.name));
-        key.map(|column| (column.number, ID))
-            .chain(others)
-            .collect()
+        let name_at = |place: usize| {
+            let mut attributes = self.attributes.iter();
+            match attributes.find(|attribute| attribute.column == place) {
+                None => ID,
+                Some(attribute) if place < self.n_key_columns => attribute.label.as_str(),
+                Some(attribute) => attribute.name.as_str(),
+            }
+        };
+        let columns = self.columns.iter().enumerate();
+        Vec::from_iter(columns.map(|(place, column)| (column.number, name_at(place))))
     }
 
     /// Errors: `InvalidRequest` for flags that do not fit the table.

@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Stands for a column that is dropped or not followed. It is as long as a digest, and is no base64.
 const ABSENT: &str = "----";
 
-/// The name of the key's columns. Nothing hides an id, so such a column may take any name later.
+/// The name of a column that is stored only as the id. Nothing hides an id, so such a column may take any name later.
 pub(super) const ID: &str = "id";
 
 /// The number of a column in `pg_attribute`, which a rename keeps, and the name of its attribute or [`ID`].

@@ -117,6 +117,13 @@ def test_column_that_joins_the_key_waits_like_a_renamed_one(rig):
     assert_waits(rig, rig.follow(until="--accept-renames"))
 
 
+def test_renamed_column_of_the_key_waits_since_the_id_may_show_only_its_start(rig):
+    rig.sql("create table items (address text primary key); insert into items values (repeat('a', 99))")
+    kill(rig.follow())
+    rig.sql("alter table items rename address to place")
+    assert_waits(rig, rig.follow(until="--accept-renames"))
+
+
 def remove_column_names(rig):
     position = rig.get("/v2/namespaces/items/metadata")["positions"]["postgres"]
     cursor = json.loads(position["cursor"])
